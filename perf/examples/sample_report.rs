@@ -5,13 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
-use perf::compare::capacity::CapacityDocument;
-use perf::compare::import::{self, InputArgument, TimeUnit};
-use perf::compare::trend::history::RunHistory;
-use perf::compare::trend::series::{TrendDocument, TrendOptions};
-use perf::compare::{self, CompareOptions, runs};
-use perf::report::{self, Run, page, sample};
-use perf::versus::sample as sample_versus;
+use render::page;
+use report::compare::capacity::CapacityDocument;
+use report::compare::import::{self, InputArgument, TimeUnit};
+use report::compare::trend::history::RunHistory;
+use report::compare::trend::series::{TrendDocument, TrendOptions};
+use report::compare::{self, CompareOptions, runs};
+use report::{Run, sample};
 
 /// Milliseconds between the starts of consecutive runs.
 const STEP_MS: u64 = 40_000;
@@ -19,8 +19,8 @@ const STEP_MS: u64 = 40_000;
 fn main() -> anyhow::Result<()> {
     let dir = PathBuf::from(std::env::args().nth(1).unwrap_or_else(|| "sample-report".to_string()));
     let run = sample::run(7);
-    run.write(&dir)?;
-    report::print_summary(&run);
+    render::save::run(&run, &dir)?;
+    render::summary::print_summary(&run);
     // The report page links to this file.
     std::fs::write(dir.join("perf.data"), "")?;
     println!("report  {}", dir.join("index.html").display());
@@ -34,7 +34,7 @@ fn main() -> anyhow::Result<()> {
             let mut run = sample::slowed(100 + position, slowness * unrest);
             run.document.started_unix_ms += position * STEP_MS;
             run.document.run_id = format!("{side}-{pair}");
-            run.write(&dir.join(side).join(&run.document.run_id))?;
+            render::save::run(&run, &dir.join(side).join(&run.document.run_id))?;
         }
     }
     let (a, b) = (runs::read(&dir.join("a"))?, runs::read(&dir.join("b"))?);
@@ -46,9 +46,9 @@ fn main() -> anyhow::Result<()> {
     std::fs::write(&file, page::comparison(&document, &a, &b, &dir))?;
     println!("compare {}", file.display());
 
-    let mut distributed = report::sample_distributed::run(7);
+    let mut distributed = report::sample::distributed::run(7);
     distributed.document.profile = None;
-    distributed.write(&dir.join("distributed"))?;
+    render::save::run(&distributed, &dir.join("distributed"))?;
     write_overlay(&dir)?;
     write_sweep(&dir)?;
     write_trend(&dir, &run)?;
@@ -58,14 +58,14 @@ fn main() -> anyhow::Result<()> {
     document.validity.reasons = vec!["6.0 % of CPU time was taken by the hypervisor (steal)".to_string()];
     document.profile = None;
     let disturbed = Run { document, latency, intervals }.with_derived_fields();
-    disturbed.write(&dir.join("disturbed"))?;
-    report::print_summary(&disturbed);
+    render::save::run(&disturbed, &dir.join("disturbed"))?;
+    render::summary::print_summary(&disturbed);
 
     write_capacity(&dir)?;
 
     let versus = dir.join("versus");
     let document =
-        sample_versus::write(&versus, |position, slowness| sample::slowed(200 + position, slowness))?;
+        render::sample::write_versus(&versus, |position, slowness| sample::slowed(200 + position, slowness))?;
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(versus.join("index.html"), page::versus(&document, &versus))?;
     println!("versus  {}", versus.join("index.html").display());
@@ -96,7 +96,7 @@ fn write_index(dir: &Path) -> anyhow::Result<()> {
 /// Writes the sample reports of a capacity search and two load curves, and the page that compares them.
 fn write_capacity(dir: &Path) -> anyhow::Result<()> {
     let command_line = "ringlog report compare curve small-disks large-disks".to_string();
-    let document = CapacityDocument::read(&report::sample_sweep::write_systems(dir)?, command_line)?;
+    let document = CapacityDocument::read(&render::sample::write_systems(dir)?, command_line)?;
     std::fs::write(dir.join("capacity.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(dir.join("capacity.html"), page::capacity(&document, dir))?;
     println!("curves  {}", dir.join("capacity.html").display());
@@ -109,7 +109,7 @@ fn write_sweep(dir: &Path) -> anyhow::Result<()> {
     for (seed, partitions, slowness) in [(300, 10, 1.0), (301, 100, 1.3), (302, 1_000, 2.6)] {
         let (mut run, folder) = (sample::slowed(seed, slowness), dir.join(format!("sweep/{partitions}")));
         run.document.load.partitions = partitions;
-        run.write(&folder)?;
+        render::save::run(&run, &folder)?;
         sets.push(runs::RunSet { label: Some(format!("{partitions}")), ..runs::read(&folder)? });
     }
     std::fs::write(dir.join("sweep.html"), page::sweep("partitions", &sets, dir))?;

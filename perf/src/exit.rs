@@ -7,7 +7,6 @@ pub use text::exit::*; // ALIAS
 use crate::bench::{child, disk};
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
-use crate::judge::LimitVerdict;
 
 /// Returns the exit code for a fatal error.
 #[must_use]
@@ -37,16 +36,6 @@ pub fn code(error: &anyhow::Error) -> u8 {
         }
     }
     FAILED
-}
-
-/// Returns the exit code for the verdict on a command's SLOs.
-#[must_use]
-pub fn of_limit(verdict: LimitVerdict) -> u8 {
-    match verdict {
-        LimitVerdict::Met => 0,
-        LimitVerdict::Open => INVALID,
-        LimitVerdict::Unmet => SLO,
-    }
 }
 
 /// Returns the exit code for an error that ended a load.

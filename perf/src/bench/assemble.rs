@@ -12,7 +12,6 @@ use crate::report::cause::InvalidCause;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::identity;
 use crate::report::json::{RunReport, Validity};
-use crate::report::placement::ProcessPlacement;
 
 /// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
 pub(super) fn description(
@@ -28,6 +27,8 @@ pub(super) fn description(
         run_id: String::new(),
         tool_version: identity::build().to_string(),
         workload: settled.name.clone(),
+        builtin_workload: super::workload_origin::unedited_builtin(&settled.name, &settled.settings)
+            .map(str::to_string),
         duration_s: plan.duration.as_secs_f64(),
         command_line: describe::command_line(settled, args),
         settings: describe::settings(settled, args),
@@ -35,7 +36,7 @@ pub(super) fn description(
         machine: machine.clone(),
         durability: DurabilityMode::Unknown { acks: plan.acks }.into(),
         broker: BrokerFacts {
-            placement: ProcessPlacement::with_generator(&broker.placement, &plan.cpus),
+            placement: super::placement::with_generator(&broker.placement, &plan.cpus),
             ..broker.clone()
         },
         cluster: cluster::facts(settled, broker, machine.cores),

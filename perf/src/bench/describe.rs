@@ -50,14 +50,14 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
         load_settings(plan).extras(),
         DurationArg(plan.warm_up),
     ));
-    let placement = ProcessPlacement::with_generator(&broker.placement, &plan.cpus);
+    let placement = super::placement::with_generator(&broker.placement, &plan.cpus);
     if let Some(caveat) = ProcessPlacement::caveat(&placement) {
         terminal::note(&format!("note    {caveat}"));
     }
     // A generator that is confined to one CPU may still have it to itself.
     let usable = usable_cpus();
     let is_apart = !broker.placement.is_empty()
-        && ProcessPlacement::caveat(&ProcessPlacement::with_generator(&broker.placement, &usable)).is_none();
+        && ProcessPlacement::caveat(&super::placement::with_generator(&broker.placement, &usable)).is_none();
     if broker.pid.is_some() && usable.len() < 2 && !is_apart {
         eprintln!(
             "note    the broker and the load generator share one CPU; treat the results as a smoke test"

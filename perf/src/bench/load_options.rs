@@ -12,6 +12,7 @@ use super::quantity::{
 };
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
+pub use crate::report::data::PACES;
 
 /// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -307,9 +308,6 @@ impl fmt::Display for GroupProtocolArg {
         }
     }
 }
-
-/// The options that set the send rate. Each one overrides the others.
-pub const PACES: [&str; 4] = ["rate", "mb-rate", "rate-of-max", "rate-plan"];
 
 impl LoadOptions {
     /// Returns whether any of the rate options in [`PACES`] is set.

@@ -73,7 +73,7 @@ impl Measurement<'_> {
                 if !has_live_page && report_interval(self.args).is_some() {
                     has_live_page = true;
                     let title = identity::title(&self.settled.name, self.broker);
-                    self.warn_if_unwritten(Run::write_starting_page(self.dir, &title));
+                    self.warn_if_unwritten(render::save::starting_page(self.dir, &title));
                 }
                 observer.report_if_due(partial);
             }
@@ -81,7 +81,7 @@ impl Measurement<'_> {
         });
 
         if outcome.is_err() && has_live_page {
-            let _ = Run::withdraw_live_page(self.dir);
+            let _ = render::save::withdraw_live_page(self.dir);
         }
         outcome.map(|outcome| (observer.finish(&outcome), outcome))
     }
@@ -140,7 +140,7 @@ pub(super) fn print_live_page(args: &BenchArgs, dir: &Path) {
 
 /// Writes the report and, in a worker, the result that `report merge` reads.
 pub(super) fn save(role: &Role, run: &Run, outcome: &Outcome, dir: &Path) -> anyhow::Result<()> {
-    run.write(dir)
+    render::save::run(&run, dir)
         .and_then(|()| role.save(run, outcome, dir))
         .with_context(|| format!("cannot write the report to {}", dir.display()))
 }
@@ -252,7 +252,9 @@ impl<'a> RunObserver<'a> {
         run.document.validity.early_end = Some(EarlyEnd::Incomplete);
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
         let Measurement { role, dir, .. } = self.load;
-        self.load.warn_if_unwritten(run.write_interim(dir).and_then(|()| role.save(&run, &outcome, dir)));
+        self.load.warn_if_unwritten(
+            render::save::interim_run(&run, dir).and_then(|()| role.save(&run, &outcome, dir)),
+        );
         self.reported = Some(Instant::now());
     }
 

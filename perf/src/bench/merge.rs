@@ -46,7 +46,7 @@ pub fn run(args: &MergeArgs) -> anyhow::Result<u8> {
     earlier.retain(|file| !file.ends_with(results::FILE_NAME));
     folder::move_aside(&out, &earlier)?;
 
-    run.write(&out).with_context(|| format!("cannot write the report to {}", out.display()))?;
+    render::save::run(&run, &out).with_context(|| format!("cannot write the report to {}", out.display()))?;
     if args.json {
         println!("{}", serde_json::to_string_pretty(&run.document)?);
     } else {

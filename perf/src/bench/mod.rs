@@ -90,6 +90,7 @@ pub mod noise;
 pub mod omb;
 mod outcome;
 pub mod pairs;
+mod placement;
 mod profile;
 mod progress;
 mod properties;
@@ -111,6 +112,7 @@ mod target;
 pub mod topic_profile;
 mod watch;
 pub mod workload;
+mod workload_origin;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

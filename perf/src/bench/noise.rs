@@ -58,11 +58,11 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     }
 
     let store = args.store.clone().unwrap_or_else(default_dirs::noise);
-    let table = compare::keep_noise(&sets[0], &store, args.disturbed)?;
+    let (entry, path) = compare::keep_noise(&sets[0], &store, args.disturbed)?;
     if args.bench.json {
-        println!("{}", serde_json::to_string_pretty(&compare::noise::measured(&sets[0], args.disturbed)?)?);
+        println!("{}", serde_json::to_string_pretty(&entry)?);
     } else {
-        print!("{table}");
+        print!("{}", render::compare::paired::noise(&entry, &path));
         experiment::print_limit(&sets[0]);
         println!("runs    {}", out.display());
     }

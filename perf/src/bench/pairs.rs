@@ -298,5 +298,7 @@ fn judge(
 fn sweep_exit_code(sets: &[RunSet], failures: &[(String, anyhow::Error)]) -> u8 {
     let failed =
         failures.iter().map(|(_, error)| exit::code(error)).min_by_key(|code| *code != exit::DATA_CHECK);
-    failed.or_else(|| sets.iter().map(RunSet::slos_verdict).max().map(exit::of_limit)).unwrap_or(0)
+    failed
+        .or_else(|| sets.iter().map(RunSet::slos_verdict).max().map(report::judge::LimitVerdict::exit_code))
+        .unwrap_or(0)
 }

@@ -65,7 +65,8 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
     let stopped = session.stop();
     let (run, outcome) = measured?;
     if args.floors.is_some() || turns.is_some() {
-        run.write(&out).with_context(|| format!("cannot write the report to {}", out.display()))?;
+        render::save::run(&run, &out)
+            .with_context(|| format!("cannot write the report to {}", out.display()))?;
     }
     let mut code = conclude(&run.document, exit_code(&run.document, &outcome));
     if args.json {

@@ -30,7 +30,6 @@ use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::report::identity;
 use crate::report::iops::IopsShortage;
-use crate::report::placement::ProcessPlacement;
 use crate::report::shards::BrokerShards;
 use crate::scratch::{self, ScratchDir};
 use crate::topology::CpuTopology;
@@ -313,7 +312,7 @@ impl Target {
                     BrokerShards::parse(&admin::get(node.broker.admin.as_deref()?, "/host").ok()?)
                 });
                 let placement = (1..).zip(nodes).map(|(id, node)| {
-                    ProcessPlacement::read(
+                    super::placement::read(
                         Some(id),
                         node.broker.cpus().into_iter().map(|cpu| cpu as usize).collect(),
                     )

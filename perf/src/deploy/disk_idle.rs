@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+pub use crate::report::health::DiskIdleWait;
 use rustix::fs::statvfs;
-use serde::{Deserialize, Serialize};
 
 /// Polling interval for disk activity and dirty memory.
 const LOOK: Duration = Duration::from_millis(500);
@@ -22,37 +22,6 @@ const SPACE_SLACK: u64 = 2 << 30;
 
 /// Sector size in `/sys/block/*/stat`, regardless of the device's actual sector size.
 const SECTOR_BYTES: u64 = 512;
-
-/// The result of waiting for an idle disk before a run.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct DiskIdleWait {
-    /// Total duration of the wait, including the wait for free space.
-    pub seconds: f64,
-    /// Whether the disk became idle. If false, the wait timed out.
-    pub reached: bool,
-    /// Bytes of dirty memory and memory under writeback at the end of the wait.
-    pub dirty_bytes: u64,
-    /// Bytes written to the disk between the last two polls.
-    pub written_bytes: u64,
-    /// Free space at the end of the wait.
-    pub free_bytes: u64,
-    /// Whether the previous run's space had been freed.
-    pub space_back: bool,
-}
-
-impl DiskIdleWait {
-    /// Combines the results of two hosts into the worse value of each field.
-    pub(super) fn worst(self, other: DiskIdleWait) -> DiskIdleWait {
-        DiskIdleWait {
-            seconds: self.seconds.max(other.seconds),
-            reached: self.reached && other.reached,
-            dirty_bytes: self.dirty_bytes.max(other.dirty_bytes),
-            written_bytes: self.written_bytes.max(other.written_bytes),
-            free_bytes: self.free_bytes.min(other.free_bytes),
-            space_back: self.space_back && other.space_back,
-        }
-    }
-}
 
 /// Monitors a disk's free space and write activity.
 #[derive(Debug)]

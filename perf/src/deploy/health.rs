@@ -1,6 +1,5 @@
 //! Finds what could distort a benchmark on this host. Nothing found here prevents the benchmark.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
@@ -9,9 +8,10 @@ use std::{io, thread};
 
 use anyhow::Context;
 use rustix::fs::{OFlags, fcntl_setfl};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::process::last_output_line;
+pub(crate) use crate::report::health::{HostHealth, warnings_of};
 use crate::report::machine;
 
 const BLOCK_BYTES: usize = 4 << 10;
@@ -27,27 +27,6 @@ const RAMP_UP: Duration = Duration::from_millis(500);
 
 /// The benchmark chooses its own listeners, and knows how much space it needs.
 const IGNORED_CONDITIONS: [&str; 2] = ["open port", "free disk space"];
-
-/// The results of checking a broker host before the benchmark.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostHealth {
-    /// Direct 4 KiB writes per second on the data disk, or `None` if they were not measured.
-    pub write_iops: Option<u64>,
-    /// What could distort the results, each with its remedy.
-    pub warnings: Vec<String>,
-}
-
-/// Lists each warning once, after the names of the hosts that have it.
-pub(crate) fn warnings_of<'a>(hosts: impl IntoIterator<Item = (&'a str, &'a HostHealth)>) -> Vec<String> {
-    let mut hosts_by_warning = BTreeMap::<&str, Vec<&str>>::new();
-    for (host, health) in hosts {
-        for warning in &health.warnings {
-            hosts_by_warning.entry(warning).or_default().push(host);
-        }
-    }
-
-    hosts_by_warning.iter().map(|(warning, hosts)| format!("{}: {warning}", hosts.join(", "))).collect()
-}
 
 #[derive(Deserialize)]
 struct DoctorReport {

@@ -48,7 +48,7 @@ fn compared(candidate: &Run) -> (u8, String) {
     match compare::answer(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() }) {
         Ok(document) => {
             assert_eq!(
-                compare::text::verdict(&document).contains("FAILED"),
+                compare::sentence::verdict(&document).contains("FAILED"),
                 document.failure.is_some() && document.exit_code() != 6
             );
             (document.exit_code(), document.warnings.concat())
@@ -148,7 +148,7 @@ fn every_command_gives_generated_runs_the_same_verdict_on_an_slo() {
             RateStatus::NotAssessed => exit::INVALID,
             RateStatus::Failed => exit::SLO,
         };
-        let in_a_sweep = exit::of_limit(repeated(&run).slos_verdict());
+        let in_a_sweep = repeated(&run).slos_verdict().exit_code();
         let others = [compared(&run).0, in_a_sweep, in_a_curve, versus_code(&run.document, Side::Ours)];
         assert_eq!(others, [code; 4], "seed {seed}");
         codes.push(code);

@@ -2,7 +2,7 @@
 //! hosts.
 //!
 //! A *row* is one scenario, from a suite such as `perf/versus.toml` or from `--workload`. A *slot* is one benchmark run
-//! of a row on one system.
+//! of a row on one system. The results are the documents of [`report::versus`].
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -15,13 +15,11 @@
 //! | `harness`, `warm_up` | Starts and warms up one cluster at a time |
 //! | `slot` | Runs one `ringlog bench` process |
 //! | `footprint` | Measures a broker's startup time and memory use |
-//! | `outcome`, `conditions` | A run's entry in its rows |
-//! | `figures`, `marks` | Extracts, pairs and qualifies metric values |
+//! | `outcome` | A run's entry in its rows |
+//! | `figures` | Extracts metric values |
 //! | `durability` | Labels a row with the durability that its brokers reported |
 //! | `results`, `resume` | Saves every run, and checks that a resumed comparison is the same |
-//! | `document` | `versus.json` |
-//! | `sample`, `fixture` | Synthetic data for tests and examples |
-//! | `table` | Terminal and Markdown output |
+//! | `fixture` | Synthetic data for tests |
 //! | `run` | The steps of the command |
 //!
 //! Invariants:
@@ -34,8 +32,6 @@
 mod args;
 mod clients;
 mod comparison;
-mod conditions;
-pub mod document;
 mod durability;
 mod estimate;
 mod figures;
@@ -47,20 +43,25 @@ mod harness;
 #[cfg(test)]
 mod judgement_tests;
 mod loads;
-pub(crate) mod marks;
 mod outcome;
 mod results;
 mod resume;
 mod run;
-#[cfg(feature = "sample-reports")]
-pub mod sample;
 mod schedule;
 mod slot;
 mod suite;
 mod system;
-mod table;
 mod warm_up;
 mod workload_rows;
+
+// ALIAS
+#[allow(unused_imports, reason = "temporary aliases")]
+pub(crate) use ::{
+    render::compare::versus as table,
+    report::versus::{conditions, document, marks},
+};
+#[cfg(test)]
+use report::versus::sample; // ALIAS
 
 pub use args::VersusArgs;
 pub use document::{ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime, VersusReport};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use load::warm::WarmEnd;
 use serde_json::Value;
 
+pub(super) use super::document::{ENDED_EARLY, FAILED};
 use super::document::{RunConditions, Side, SlotDocument, SlotTime};
 use super::figures;
 use super::schedule::ScheduledRun;
@@ -14,12 +15,6 @@ use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
 use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
 use crate::report::units;
-
-/// The verdict of a run without a report.
-pub(super) const FAILED: &str = "failed";
-
-/// The start of the note on a run that its byte limit cut short.
-pub(super) const ENDED_EARLY: &str = "ended early";
 
 /// A run ended early if it measured for less than this share of its duration.
 const COMPLETE_SHARE: f64 = 0.95;

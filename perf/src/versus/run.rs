@@ -199,5 +199,5 @@ pub(super) fn exit_code(report: &VersusReport) -> u8 {
         }
         worst = worst.max(verdict);
     }
-    exit::of_limit(worst)
+    worst.exit_code()
 }

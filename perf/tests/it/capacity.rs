@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use perf::compare::capacity::{CapacityDocument, SweepInput};
-use perf::compare::runs::{self, RunSet};
-use perf::report::curve::{self, RateStatus};
-use perf::report::page;
-use perf::report::sample_sweep::{SampleSystem, write_systems};
+use render::page;
+use render::sample::write_systems;
+use report::compare::capacity::{CapacityDocument, SweepInput};
+use report::compare::runs::{self, RunSet};
+use report::curve::{self, RateStatus};
+use report::sample::sweep::SampleSystem;
 use serde_json::{Value, json};
 
 use crate::report::figures;
@@ -82,7 +83,7 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
 #[test]
 fn a_curve_of_an_earlier_release_is_assessed_again() {
     let dir = tempfile::tempdir().unwrap();
-    let inputs = [SYSTEM.write(dir.path(), &[500.0, 800.0, 1_500.0], None).unwrap()];
+    let inputs = [render::sample::write_sweep(SYSTEM, dir.path(), &[500.0, 800.0, 1_500.0], None).unwrap()];
     edit(&dir.path().join("curve.json"), |document| {
         let added = ["sustainable", "consumers", "reason", "other_", "slo", "cpu_seconds_per_gb"];
         let strip = |value: &mut Value| {
@@ -106,7 +107,8 @@ fn a_curve_of_an_earlier_release_is_assessed_again() {
 #[test]
 fn different_loads_and_durability_cause_warnings() {
     let dir = tempfile::tempdir().unwrap();
-    let inputs = ["a", "b"].map(|name| SYSTEM.write(&dir.path().join(name), &[500.0], None).unwrap());
+    let inputs = ["a", "b"]
+        .map(|name| render::sample::write_sweep(SYSTEM, &dir.path().join(name), &[500.0], None).unwrap());
     assert!(compare(&inputs).notes().is_empty());
     edit(&dir.path().join("b/01/report.json"), |report| report["load"]["record_bytes"] = json!(7));
     edit(&dir.path().join("b/curve.json"), |curve| curve["durability"]["label"] = json!("relaxed"));
@@ -120,8 +122,10 @@ fn different_loads_and_durability_cause_warnings() {
 fn largest_comparison_fits_the_page_limit_and_escapes_text() {
     let dir = tempfile::tempdir().unwrap();
     let text = format!("<script>{}", "\"".repeat(500));
-    let input =
-        SweepInput { name: Some(text.clone()), ..SYSTEM.write(dir.path(), &[1_500.0], None).unwrap() };
+    let input = SweepInput {
+        name: Some(text.clone()),
+        ..render::sample::write_sweep(SYSTEM, dir.path(), &[1_500.0], None).unwrap()
+    };
     let file = dir.path().join("curve.json");
     edit(&file, |curve| {
         let point = |step| {
@@ -144,7 +148,7 @@ fn largest_comparison_fits_the_page_limit_and_escapes_text() {
 #[test]
 fn a_sweep_plots_numbers_in_order_and_names_as_given() {
     let dir = tempfile::tempdir().unwrap();
-    SYSTEM.write(dir.path(), &[500.0], None).unwrap();
+    render::sample::write_sweep(SYSTEM, dir.path(), &[500.0], None).unwrap();
     let set = runs::read(&dir.path().join("01")).unwrap();
 
     for (values, expected) in [

@@ -1,9 +1,10 @@
 //! Workers, consumer groups and remote brokers in the summary and on the page.
 
-use perf::report::data::{Acks, CheckVerdict, DurabilityMode, Origin, Setting};
-use perf::report::json::RunReport;
-use perf::report::remote::RemoteBroker;
-use perf::report::{Run, page, sample_distributed, summary};
+use render::{page, summary};
+use report::broker::remote::RemoteBroker;
+use report::run::data::{Acks, CheckVerdict, DurabilityMode, Origin, Setting};
+use report::sample::distributed;
+use report::{Run, RunReport};
 
 fn outputs(run: &Run) -> [String; 2] {
     let run = run.clone().with_derived_fields();
@@ -27,7 +28,7 @@ fn each_caveat_appears_only_when_it_applies() {
             });
         }),
     ];
-    let mut run = sample_distributed::run(7);
+    let mut run = distributed::run(7);
     let before = outputs(&run);
     for expected in ["±120 µs", "replication factor 3", "1,200 offset commits", "max 200 records"] {
         assert!(before.iter().all(|text| text.contains(expected)), "{expected}");
@@ -42,7 +43,7 @@ fn each_caveat_appears_only_when_it_applies() {
 
 #[test]
 fn the_page_counts_lost_workers() {
-    let mut run = sample_distributed::run(7);
+    let mut run = distributed::run(7);
     assert!(!page::page(&run).contains("(1 lost)"));
 
     run.document.generator.workers[1].lost = true;
@@ -51,7 +52,7 @@ fn the_page_counts_lost_workers() {
 
 #[test]
 fn the_summary_shows_the_slowest_brokers_and_leaves_other_diagnostics_to_the_page() {
-    let [summary, page] = outputs(&sample_distributed::run(7));
+    let [summary, page] = outputs(&distributed::run(7));
     for expected in
         ["load-7-1", "consumer lag", "2 partitions moved from broker 2", "2 new member assignments"]
     {
@@ -65,14 +66,14 @@ fn the_summary_shows_the_slowest_brokers_and_leaves_other_diagnostics_to_the_pag
 
 #[test]
 fn the_summary_labels_offset_commits_differently_from_transaction_commits() {
-    let [summary, _] = outputs(&sample_distributed::run(7));
+    let [summary, _] = outputs(&distributed::run(7));
     let row = summary.lines().find(|line| line.ends_with("OffsetCommit→acked")).expect("a row");
     assert!(row.starts_with(" offsets "), "{row}");
 }
 
 #[test]
 fn a_share_group_run_reports_that_order_was_not_checked() {
-    let mut run = sample_distributed::run(7);
+    let mut run = distributed::run(7);
     assert!(outputs(&run).iter().all(|text| text.contains("order not checked")));
     run.document.share_groups = None;
     assert!(
@@ -83,7 +84,7 @@ fn a_share_group_run_reports_that_order_was_not_checked() {
 #[test]
 fn page_escapes_markup_from_a_large_cluster() {
     let markup = "<img src=x>\u{1b}[2J".repeat(100);
-    let mut run = sample_distributed::run(7);
+    let mut run = distributed::run(7);
     let report = &mut run.document;
     let cluster = report.remote.as_mut().expect("a cluster");
     let broker = |id| RemoteBroker {
@@ -113,7 +114,7 @@ fn page_escapes_markup_from_a_large_cluster() {
 #[test]
 fn durability_follows_from_the_flush_settings() {
     let acks = Acks::All;
-    let mut cluster = sample_distributed::run(7).document.remote.expect("a cluster");
+    let mut cluster = distributed::run(7).document.remote.expect("a cluster");
     assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
     (cluster.topic.flush_messages, cluster.topic.flush_ms) = (Some(500), Some(0));
     assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
@@ -125,7 +126,7 @@ fn durability_follows_from_the_flush_settings() {
 
 #[test]
 fn report_without_the_optional_sections_is_readable() {
-    let mut json = serde_json::to_value(sample_distributed::run(7).document).expect("JSON");
+    let mut json = serde_json::to_value(distributed::run(7).document).expect("JSON");
     for path in [
         "/partial_reasons",
         "/generator",

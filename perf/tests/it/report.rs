@@ -12,21 +12,23 @@ use base64::Engine;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
-use perf::report::cause::InvalidCause;
-use perf::report::data::{
+use render::{page, summary};
+use report::broker::iops::IopsShortage;
+use report::run::cause::InvalidCause;
+use report::run::data::{
     Arrivals, BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram,
 };
-use perf::report::iops::IopsShortage;
-use perf::report::json::{Check, RunReport};
-use perf::report::{Run, page, sample, sample_distributed, summary};
+use report::run::document::Check;
+use report::sample::{self, distributed};
+use report::{Run, RunReport};
 use serde_json::Value;
 
-static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));
+static SAMPLE: LazyLock<Run> = LazyLock::new(|| distributed::run(7));
 
 /// Recomputes and writes the report of a possibly modified run. Returns its directory, JSON and HTML page.
 fn written(run: &Run) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
-    run.clone().with_derived_fields().write(dir.path()).expect("the report is written");
+    render::save::run(&run.clone().with_derived_fields(), dir.path()).expect("the report is written");
     let document = serde_json::from_str(&read(dir.path(), "report.json")).expect("report.json is JSON");
     let page = read(dir.path(), "index.html");
     (dir, document, page)

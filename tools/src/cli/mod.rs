@@ -40,7 +40,7 @@ use commands::{
     user,
 };
 use perf::bench::remote::probe_host;
-use perf::report::command::{self as report, ReportArgs};
+use perf::report_command::{self as report, ReportArgs};
 use signal_hook::consts::SIGPIPE;
 
 use crate::log::{self, LogArgs};

@@ -8,8 +8,8 @@ use client::Client;
 use client::group::requests::MemberIdentity;
 use client::group::{GroupProtocol, leave};
 use load::check::DataCheckCounts;
-use perf::report::events::EventKind;
-use perf::report::json::RunReport;
+use report::RunReport;
+use report::traffic::events::EventKind;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use wire::ErrorCode;
@@ -40,7 +40,7 @@ impl Bench {
 
     fn report(mut self, out: &Path) -> RunReport {
         self.0.wait().unwrap();
-        perf::report::run::read(out).expect("a report").document
+        report::run::read(out).expect("a report").document
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use perf::report::json::RunReport;
+use report::RunReport;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::bench_dir::directory;
@@ -41,7 +41,7 @@ impl<'a> Soak<'a> {
     }
 
     fn report(&self) -> Option<RunReport> {
-        perf::report::run::read(&self.dir.join("run")).ok().map(|run| run.document)
+        report::run::read(&self.dir.join("run")).ok().map(|run| run.document)
     }
 
     #[track_caller]
@@ -100,7 +100,7 @@ fn a_run_under_nohup_can_be_monitored_and_leaves_a_report_when_killed() {
     assert_eq!(soak.exit_code(), None);
     let report = soak.report().unwrap();
     assert!(report.partial && report.throughput.records >= records && report.produce.response_us.is_some());
-    assert_eq!(report.check.verdict, perf::report::data::CheckVerdict::NotChecked);
+    assert_eq!(report.check.verdict, report::run::data::CheckVerdict::NotChecked);
 }
 
 #[test]

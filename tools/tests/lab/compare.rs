@@ -8,11 +8,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use perf::compare::runs::RunSet;
-use perf::compare::{CompareOptions, answer};
-use perf::report::data::{Acks, DurabilityMode, Interval, LatencySet, latency_histogram};
-use perf::report::json::RunReport;
-use perf::report::{Run, page, sample};
+use render::page;
+use report::compare::runs::RunSet;
+use report::compare::{CompareOptions, answer};
+use report::run::data::{Acks, DurabilityMode, Interval, LatencySet, latency_histogram};
+use report::{Run, RunReport, sample};
 use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
@@ -53,7 +53,7 @@ fn a_run(position: u64, factor: f64) -> Run {
 
 /// Recomputes the summary of a modified run, and writes the run to its own directory in `dir`.
 fn keep(dir: &Path, run: &Run) {
-    run.clone().with_derived_fields().write(&dir.join(&run.document.run_id)).expect("written");
+    render::save::run(&run.clone().with_derived_fields(), &dir.join(&run.document.run_id)).expect("written");
 }
 
 /// Writes `runs` to the directory `name` in `root`, and returns its path.

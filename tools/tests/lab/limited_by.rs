@@ -7,8 +7,8 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use perf::report::json::RunReport;
-use perf::report::limited_by::LimitingPart;
+use report::RunReport;
+use report::run::limit::LimitingPart;
 
 use crate::bench_dir::directory;
 use crate::harness::Broker;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
-use perf::versus::VersusReport;
+use report::versus::document::VersusReport;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer, create_topics, describe_configs};
 
 use crate::harness::{Broker, directory};

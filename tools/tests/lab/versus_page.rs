@@ -5,9 +5,10 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use perf::report::data::{Interval, LatencySet, latency_histogram};
-use perf::report::{Run, page, sample};
-use perf::versus::{VersusReport, sample as versus};
+use render::page;
+use report::run::data::{Interval, LatencySet, latency_histogram};
+use report::versus::document::VersusReport;
+use report::{Run, sample};
 use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
@@ -30,7 +31,7 @@ fn a_run(position: u64, slowness: f64) -> Run {
 /// page that the binary renders from it.
 fn drawn(change: impl FnOnce(&mut VersusReport)) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
-    let mut document = versus::write(dir.path(), a_run).expect("written");
+    let mut document = render::sample::write_versus(dir.path(), a_run).expect("written");
     change(&mut document);
     let text = serde_json::to_string(&document).expect("JSON");
     fs::write(dir.path().join("versus.json"), &text).expect("written");

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use serde::Deserialize;
+use report::compare::saved_sweep;
 use serde_json::Value;
 
 use crate::bench::distributed::results;
-use crate::compare::overlay::{FailedValue, source_id};
+use crate::compare::overlay::source_id;
 use crate::report::folder;
 
 /// The main document of each kind of result, except that of `versus`, which resumes.
@@ -18,39 +18,6 @@ const DOCUMENTS: [&str; 4] = ["report.json", "comparison.json", "sweep.json", "c
 /// The directory with the runs of a comparison's variant.
 pub(crate) fn variant_dir(out: &Path, index: usize) -> PathBuf {
     out.join(source_id(index).to_lowercase())
-}
-
-/// The parts of `sweep.json` that other commands read.
-#[derive(Debug, Deserialize)]
-pub(crate) struct SavedSweep {
-    pub(crate) parameter: String,
-    #[serde(default)]
-    pub(crate) metrics: Vec<String>,
-    pub(crate) sources: Vec<SavedValue>,
-    #[serde(default)]
-    pub(crate) failures: Vec<FailedValue>,
-    pub(crate) exit_code: Option<u8>,
-}
-
-/// A value that has runs.
-#[derive(Debug, Deserialize)]
-pub(crate) struct SavedValue {
-    pub(crate) name: String,
-    path: PathBuf,
-    pub(crate) broker: Option<String>,
-}
-
-impl SavedValue {
-    /// The directory of the value's runs, even if the sweep was moved to `out`.
-    pub(crate) fn dir(&self, out: &Path) -> PathBuf {
-        out.join(self.path.file_name().unwrap_or_default())
-    }
-}
-
-/// Returns the sweep in `out`, if there is one.
-pub(crate) fn sweep(out: &Path) -> Option<SavedSweep> {
-    let sweep: SavedSweep = serde_json::from_value(read_json(&out.join("sweep.json"))?).ok()?;
-    (!sweep.sources.is_empty()).then_some(sweep)
 }
 
 /// Returns whether `out` has the results of any command but `versus`.
@@ -73,7 +40,7 @@ pub(crate) fn earlier_files<'a>(
         .with_context(|| format!("cannot complete the report in {}", out.display()))?;
 
     let sides = if folder::has_document(out, "comparison.json") { 2 } else { 0 };
-    let count = sweep(out).map_or(sides, |sweep| sweep.sources.len() + sweep.failures.len());
+    let count = saved_sweep::read(out).map_or(sides, |sweep| sweep.sources.len() + sweep.failures.len());
     let mut parents: BTreeSet<PathBuf> = variants.map(Path::to_path_buf).collect();
     parents.extend((0..count).map(|index| variant_dir(out, index)).chain([out.to_path_buf()]));
 
@@ -151,8 +118,8 @@ mod tests {
         fs::write(out.join("mine.hgrm"), "the user's").unwrap();
 
         for name in ["earlier", "earlier.2"] {
-            sample_distributed::run(7).write(out).unwrap();
-            baseline.write(&out.join("one-replica-1")).unwrap();
+            render::save::run(&sample_distributed::run(7), out).unwrap();
+            render::save::run(&baseline, &out.join("one-replica-1")).unwrap();
             move_earlier(out, std::iter::empty()).unwrap();
 
             run::read(&out.join(name)).unwrap();
@@ -160,7 +127,7 @@ mod tests {
         }
         assert!(out.join("mine.hgrm").exists() && !out.join("produce.response.hgrm").exists());
 
-        baseline.write(&out.join("01")).unwrap();
+        render::save::run(&baseline, &out.join("01")).unwrap();
         assert_eq!(runs::folders(out).unwrap(), [out.join("01")]);
     }
 

@@ -3,14 +3,12 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
+pub(crate) use crate::report::warm_up::{WINDOW_STEPS, is_cold_jvm};
 use crate::report::{terminal, units};
 
 /// Bounds on the duration of one step.
 pub(crate) const STEP_MIN: Duration = Duration::from_secs(1);
 const STEP_MAX: Duration = Duration::from_secs(15);
-
-/// The number of steps whose throughput is averaged, because single steps of a warm JVM can differ by a quarter.
-pub(crate) const WINDOW_STEPS: usize = 3;
 
 /// How much a warm broker's throughput may still rise, unless a suite has its own rule.
 pub(crate) const TOLERANCE: f64 = 0.05;
@@ -52,11 +50,6 @@ pub(crate) fn in_steps(
         is_warm = has_stopped_rising(&mb_per_s, tolerance);
     }
     Ok(BrokerWarmUp { spent, mb_per_s, is_warm })
-}
-
-/// Returns whether `command` starts a JVM whose warm-up steps did not show a stable throughput.
-pub(crate) fn is_cold_jvm(command: &[String], mb_per_s: &[f64], is_warm: bool) -> bool {
-    command.iter().any(|word| word.ends_with("java")) && (!is_warm || mb_per_s.is_empty())
 }
 
 /// Returns whether the last window of steps was at most `tolerance` faster than the window before it. Fewer steps

@@ -297,7 +297,8 @@ fn flag_rate(session: &BenchSession, knobs: &LoadOptions) -> anyhow::Result<Opti
 }
 
 fn save(out: &Path, document: &CurveDocument) -> anyhow::Result<()> {
-    curve::write(out, document).with_context(|| format!("cannot write curve.json to {}", out.display()))
+    render::save::curve(out, document)
+        .with_context(|| format!("cannot write curve.json to {}", out.display()))
 }
 
 /// Returns `knobs` with all rate options replaced by `rate`.

@@ -1,0 +1,160 @@
+//! An overlay as text.
+
+use console::truncate_str;
+use report::compare::overlay::{OverlayDocument, OverlayEntry};
+use report::compare::source::{LatencySummary, Operation, SourceFacts};
+use report::identity;
+use report::run::data::CheckVerdict;
+use text::units;
+
+use super::writer::TextFormat;
+
+/// The headings of [`fact_cells`].
+pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
+
+/// The widest values with which a sweep's first table and its latency tables fit into 100 columns.
+const VALUE_WIDTH_MAX: usize = 36;
+const SHORT_VALUE_WIDTH_MAX: usize = 16;
+
+/// Returns the table cells for a source's broker, workload, data check and rate.
+pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
+    let check = facts.data_check.map(|verdict| match verdict {
+        CheckVerdict::Passed => "passed",
+        CheckVerdict::Failed => "FAILED",
+        CheckVerdict::NotChecked => "not checked",
+    });
+    [
+        facts.target.clone().or_else(|| facts.broker.clone()),
+        facts.workload.as_deref().map(|name| identity::workload_label(name).to_string()),
+        check.map(str::to_string),
+        facts.records_per_s.map(units::count),
+    ]
+    .map(|cell| cell.unwrap_or_else(|| "unknown".to_string()))
+}
+
+/// The sources, one table per operation, and the notes.
+pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
+    let mut out = match &document.parameter {
+        Some(parameter) => value_table(document, parameter, format),
+        None => source_table(document, format),
+    };
+    for operation in document.operations() {
+        out += &format.heading(operation.title());
+        out += &latency_table(document, operation, format);
+    }
+    out + &format.notes(&document.notes())
+}
+
+/// Lists the values of a sweep. They share their broker and workload, which the command has already printed.
+fn value_table(document: &OverlayDocument, parameter: &str, format: TextFormat) -> String {
+    let row = |entry: &OverlayEntry| {
+        let [_, _, check, rate] = fact_cells(&entry.facts);
+        let marks = Vec::from_iter(
+            entry.facts.saturated.then_some("saturated").into_iter().chain(entry.facts.caveat),
+        );
+        vec![labelled_value(entry, VALUE_WIDTH_MAX), marks.join(", "), check, rate]
+    };
+
+    let headings = [&truncate_str(parameter, VALUE_WIDTH_MAX, "…"), "", FACT_HEADINGS[2], FACT_HEADINGS[3]];
+    format.heading(&format!("Results by {parameter}"))
+        + &format.table(&headings, 3, document.sources.iter().map(row))
+}
+
+fn labelled_value(entry: &OverlayEntry, width: usize) -> String {
+    format!("{} {}", entry.id, truncate_str(&entry.facts.name, width, "…"))
+}
+
+fn source_table(document: &OverlayDocument, format: TextFormat) -> String {
+    let row = |entry: &OverlayEntry| {
+        let caveat = entry.facts.caveat.map(|caveat| format!(" ({caveat})")).unwrap_or_default();
+        [format!("{} {}{caveat}", entry.id, entry.facts.name)]
+            .into_iter()
+            .chain(fact_cells(&entry.facts))
+            .collect()
+    };
+    format.heading("Compared results")
+        + &format.table(&[&[""], &FACT_HEADINGS[..]].concat(), 4, document.sources.iter().map(row))
+}
+
+fn latency_table(document: &OverlayDocument, operation: Operation, format: TextFormat) -> String {
+    let row = |(index, entry): (usize, &OverlayEntry)| {
+        let summary = entry.latency_us.get(&operation)?;
+        let mark = if entry.facts.saturated { " (saturated)" } else { "" };
+        let mut cells = vec![Some(match format {
+            _ if document.parameter.is_some() => labelled_value(entry, SHORT_VALUE_WIDTH_MAX),
+            // The names would not fit into 80 columns.
+            TextFormat::Plain => format!("{}{mark}", entry.id),
+            TextFormat::Markdown => format!("{} {}{mark}", entry.id, entry.facts.name),
+        })];
+        cells.extend(summary.values().map(|us| us.map(|us| units::with_unit(us, "us"))));
+        cells.extend([
+            summary.count.map(units::grouped),
+            document.p99_ratio(index, operation).map(units::change),
+        ]);
+        Some(cells.into_iter().map(|cell| cell.unwrap_or_else(|| "–".to_string())).collect())
+    };
+    let headings =
+        [&[""][..], &LatencySummary::COLUMNS.map(|(_, heading)| heading), &["samples", "p99 vs A"]].concat();
+    format.table(&headings, 1, document.sources.iter().enumerate().filter_map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use report::Run;
+    use report::compare::runs::RunSet;
+    use report::compare::source::Source;
+    use report::run::data::BrokerFacts;
+    use report::sample;
+
+    fn source_of(run: Run) -> Source {
+        Source::from(RunSet {
+            path: "run".into(),
+            label: None,
+            latency: run.latency.clone(),
+            runs: vec![run],
+            dirs: vec!["run".into()],
+            intervals: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn an_unnamed_run_on_an_unknown_broker_is_listed_by_its_address() {
+        let mut run = sample::run(7);
+        (run.document.broker.name, run.document.broker.address) =
+            (BrokerFacts::UNKNOWN.into(), "b1:9092".into());
+        let source = source_of(run);
+        assert_eq!(fact_cells(&source.facts)[..2], ["b1:9092", "Unnamed workload"]);
+    }
+
+    #[test]
+    fn a_sweep_names_its_parameter_and_fits_100_columns() {
+        let sources = ["10".to_owned(), "x".repeat(200)].map(|name| {
+            let mut source = source_of(sample::run(7));
+            source.facts =
+                SourceFacts { name, saturated: true, caveat: Some("data check failed"), ..source.facts };
+            source
+        });
+        let document = OverlayDocument::new(&sources, String::new());
+        let text =
+            render(&OverlayDocument { parameter: Some("keys".to_owned()), ..document }, TextFormat::Plain);
+
+        assert!(text.starts_with("Results by keys\n") && text.contains("A 10 "), "{text}");
+        let mut rows = text.lines().filter(|line| line.starts_with("  "));
+        assert!(rows.all(|row| row.chars().count() <= 100), "{text}");
+    }
+
+    #[test]
+    fn p99_has_no_ratio_if_either_broker_was_saturated() {
+        for saturated in [[false, false], [true, false], [false, true]] {
+            let sources = saturated.map(|saturated| {
+                let mut source = source_of(sample::run(7));
+                source.facts.saturated = saturated;
+                source
+            });
+            let ratio =
+                OverlayDocument::new(&sources, String::new()).p99_ratio(1, Operation::ProduceResponse);
+            assert_eq!(ratio, (saturated == [false, false]).then_some(1.0));
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Renders compared metrics as a terminal or Markdown table.
+
+use std::fmt::Write;
+
+use report::compare::metric_comparison::{MetricComparison, RatioKind};
+use text::color::columns;
+use text::layout::TableLayout;
+use text::units;
+
+/// Index of the noise floor column. Comparisons with another broker omit it, because that broker's noise is not
+/// measured.
+const NOISE: usize = 5;
+/// The columns that a narrow terminal omits: the confidence interval and the noise floor.
+const WIDE_ONLY: [usize; 2] = [4, NOISE];
+
+/// A table that compares two sides.
+#[derive(Debug, Clone, Copy)]
+pub struct Table<'a> {
+    /// The display names of the two sides.
+    pub sides: [&'a str; 2],
+    /// How ratios are expressed.
+    pub says: RatioKind,
+    /// The table's rows, one per metric.
+    pub rows: &'a [MetricComparison],
+}
+
+impl Table<'_> {
+    fn heads(&self) -> [String; 7] {
+        let [a, b] = self.sides;
+        ["", a, b, self.says.head(), "95 % interval", "noise", "verdict"].map(str::to_string)
+    }
+
+    fn cells(&self, row: &MetricComparison) -> [String; 7] {
+        let MetricComparison { comparison, .. } = row;
+        let interval = if comparison.is_enough() {
+            format!("{} … {}", self.says.words(comparison.low), self.says.words(comparison.high))
+        } else {
+            "–".to_string()
+        };
+        let ratio = match comparison.pairs {
+            0 => "–".to_string(),
+            _ => self.says.words(comparison.median_ratio),
+        };
+        [
+            format!("{}{}", if row.primary { "* " } else { "  " }, row.label),
+            row.shown(row.a),
+            row.shown(row.b),
+            ratio,
+            interval,
+            row.noise_floor.map_or_else(|| "?".to_string(), |floor| format!("±{}", units::percent(floor))),
+            row.words(),
+        ]
+    }
+
+    /// Renders the table for a terminal. If it is wider than `width`, shortens each finding to one word and omits the
+    /// [`WIDE_ONLY`] columns. Returns the text and whether it was shortened.
+    pub fn text(&self, width: Option<usize>) -> (String, bool) {
+        let mut rows: Vec<[String; 7]> =
+            std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
+        let noise = (self.says == RatioKind::TimesBetter).then_some(NOISE);
+        let wide = with_columns(&rows, |column| Some(column) != noise);
+        let longest = wide.lines().map(columns).max().unwrap_or(0);
+        if width.is_none_or(|width| longest <= width) {
+            return (wide, false);
+        }
+        for finding in rows.iter_mut().map(|row| &mut row[6]) {
+            finding.truncate(finding.find(" (").unwrap_or(finding.len()));
+        }
+        (with_columns(&rows, |column| !WIDE_ONLY.contains(&column)), true)
+    }
+
+    /// Renders the table as Markdown, for a pull request.
+    pub fn markdown(&self) -> String {
+        let heads = self.heads();
+        let mut out = format!("| metric | {} |\n|---|--:|--:|--:|--:|--:|---|\n", heads[1..].join(" | "));
+        for row in self.rows {
+            let _ = writeln!(out, "| {} |", self.cells(row).map(|cell| in_markdown(&cell)).join(" | "));
+        }
+        out
+    }
+}
+
+/// Renders the columns that `shown` selects, with text aligned left and numbers aligned right.
+fn with_columns(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
+    let selected: Vec<usize> = (0..7).filter(|&column| shown(column)).collect();
+    let select = |row: &[String; 7]| selected.iter().map(|&column| row[column].clone()).collect();
+    let cells: Vec<Vec<String>> = rows.iter().map(select).collect();
+
+    TableLayout { indent: 1, right_aligned: 1..selected.len() - 1, width: None }.render(&cells)
+}
+
+/// Escapes text so that Markdown shows it literally, on one line.
+pub(crate) fn in_markdown(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\\' | '|' | '*' | '_' | '`' | '[' | ']' | '<' | '>' | '&' | '~' | '$' | '#' => {
+                out.extend(['\\', character])
+            }
+            _ if character.is_control() => out.push(' '),
+            _ => out.push(character),
+        }
+    }
+    out
+}

@@ -1,0 +1,72 @@
+//! Saves synthetic experiments with their pages, for tests and the `sample_report` example.
+
+use std::io;
+use std::path::Path;
+
+use report::compare::capacity::SweepInput;
+use report::curve::{self, CurveDocument, CurveLimit};
+use report::sample::sweep::SampleSystem;
+use report::versus::document::VersusReport;
+use report::{Run, sample};
+
+use crate::save;
+
+/// Writes a sweep and its runs to `dir`. The sweep is a search if it has a `limit`, and otherwise a curve.
+///
+/// # Errors
+/// If a file cannot be written.
+pub fn write_sweep(
+    system: SampleSystem,
+    dir: &Path,
+    rates: &[f64],
+    limit: Option<CurveLimit>,
+) -> io::Result<SweepInput> {
+    let mut document = CurveDocument::new(&sample::run(7).document, limit);
+    document.workload_approximations = vec![
+        "Values are synthetic, and latency excludes linger time.".to_string(),
+        "The replay has a steady rate, without the source's short bursts.".to_string(),
+    ];
+    for (number, &rate) in (1..).zip(rates) {
+        let (run, name) = (system.run(rate), format!("{number:02}"));
+        save::run(&run, &dir.join(&name))?;
+        document.points.push(curve::assess(&run, &name, rate, document.limit.as_ref(), false));
+    }
+    document.max_records_per_s = document.limit.as_ref().map(|_| system.produce_max);
+    document.conclude();
+    save::curve(dir, &document)?;
+    Ok(SweepInput { dir: dir.to_path_buf(), name: None })
+}
+
+/// Writes three sweeps: a search that is limited by latency, a curve that is limited by consumer throughput, and a
+/// curve that is limited by producer throughput.
+///
+/// # Errors
+/// If a file cannot be written.
+pub fn write_systems(dir: &Path) -> io::Result<Vec<SweepInput>> {
+    let system = |produce_max, consume_max, idle_us| SampleSystem { produce_max, consume_max, idle_us };
+    let limit = CurveLimit { percentile: "p95".to_string(), label: "p95 ≤ 10 ms".to_string(), us: 1e4 };
+    Ok(vec![
+        write_sweep(
+            system(42e3, 1e6, 1_500.0),
+            &dir.join("curve"),
+            &[21e3, 31.5e3, 36.75e3, 34.125e3],
+            Some(limit),
+        )?,
+        write_sweep(system(70e3, 50e3, 700.0), &dir.join("small-disks"), &[5e3, 20e3, 40e3, 60e3], None)?,
+        write_sweep(
+            system(90e3, 1e6, 300.0),
+            &dir.join("large-disks"),
+            &[5e3, 20e3, 40e3, 60e3, 80e3, 100e3],
+            None,
+        )?,
+    ])
+}
+
+/// Writes the runs of a synthetic scenario to `dir` and returns the report. `run` creates each run from its position
+/// and its broker's slowdown factor.
+///
+/// # Errors
+/// If a file cannot be written.
+pub fn write_versus(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<VersusReport> {
+    report::versus::sample::made_of(run, |made, folder| save::run(made, &dir.join(folder)))
+}

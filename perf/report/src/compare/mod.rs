@@ -1,0 +1,191 @@
+//! Statistical comparison of two sets of runs, called *sides*. [`versus`](crate::versus) uses the same metrics,
+//! statistics and tables.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | [`stats`] | Median ratio, 95 % confidence interval and finding for paired values |
+//! | `metric` | Comparable metrics: report path, unit and whether higher is better |
+//! | `metric_comparison` | The result for one metric |
+//! | [`runs`] | Loads one side's runs and merges their histograms |
+//! | `comparability` | Checks that runs are comparable and lists differing settings |
+//! | [`noise`] | Measures, stores and selects the noise floor (variation between identical runs) |
+//! | [`verdict`] | Builds `comparison.json` |
+//! | [`sentence`] | States its verdict |
+//! | [`saved_sweep`] | Reads `sweep.json` |
+//! | [`source`], [`import`] | The inputs of an overlay: runs, HdrHistogram logs and OMB results |
+//! | [`overlay`] | Compares any number of inputs |
+//! | [`common_rate`] | Chooses the rate at which the systems of a capacity comparison are compared |
+//! | [`capacity`] | Compares the results of `bench curve` and `bench search` |
+//! | [`trend`] | Marks regressions in runs over time |
+//!
+//! Invariants:
+//! - Each run is one sample, because requests within a run are not independent.
+//! - Metrics are compared as ratios within a pair of runs.
+//! - Histograms are merged; percentiles are never averaged.
+//! - Every excluded run or pair is reported.
+//! - Resampling uses a fixed seed, so the same runs always give the same verdict.
+
+pub mod capacity;
+pub mod common_rate;
+pub mod comparability;
+pub mod import;
+pub mod metric;
+pub mod metric_comparison;
+pub mod noise;
+pub mod overlay;
+pub mod runs;
+pub mod saved_sweep;
+pub mod sentence;
+pub mod source;
+pub mod stats;
+pub mod trend;
+pub mod verdict;
+
+use std::path::{Path, PathBuf};
+
+use crate::assess::facts::deciding;
+use metric::METRICS;
+use overlay::OverlayDocument;
+use runs::RunSet;
+use source::Source;
+use verdict::{ComparisonDocument, VerdictOptions};
+
+/// Options for a comparison.
+#[derive(Debug, Clone, Default)]
+pub struct CompareOptions {
+    /// The metrics that decide the verdict. If empty, the load [chooses them](crate::judge::deciding_metrics).
+    pub metrics: Vec<String>,
+    /// Whether to compare runs even if they are not comparable.
+    pub force: bool,
+    /// Whether the loads differ on purpose, because that difference is being measured.
+    pub deliberate: bool,
+    /// The command line that reproduces the comparison.
+    pub command_line: String,
+}
+
+/// An error that prevents a comparison.
+#[derive(Debug, thiserror::Error)]
+pub enum CompareError {
+    /// The runs differ in ways that make them incomparable.
+    #[error("these runs cannot be compared: {}; use --force to compare them anyway", .0.join("; "))]
+    Unlike(Vec<String>),
+    /// These runs lost or corrupted data, so their speed is irrelevant.
+    #[error("run {} failed its data check; use --force to compare it anyway", .0.join(", "))]
+    Broken(Vec<String>),
+    /// The requested metric does not exist.
+    #[error("unknown metric `{name}`; available metrics: {}, and other percentiles such as produce_p95", names().join(", "))]
+    NoMetric {
+        /// The requested name.
+        name: String,
+    },
+}
+
+/// Compares two sets of runs. `stores` lists the directories to search for noise floors.
+///
+/// # Errors
+/// Returns a [`CompareError`], or an error if a noise file cannot be read.
+pub fn answer(
+    a: &RunSet,
+    b: &RunSet,
+    stores: &[PathBuf],
+    question: CompareOptions,
+) -> anyhow::Result<ComparisonDocument> {
+    check_metrics(&question.metrics)?;
+    let all: Vec<_> = a.runs.iter().chain(&b.runs).collect();
+    let broken = comparability::broken(&all);
+    if !broken.is_empty() && !question.force {
+        return Err(CompareError::Broken(broken.into_iter().map(str::to_string).collect()).into());
+    }
+    let comparability::Mismatches { blocking: unlike, tolerated } = comparability::mismatches(&all);
+    if !unlike.is_empty() && !question.force && !question.deliberate {
+        return Err(CompareError::Unlike(unlike).into());
+    }
+    let warnings = if question.deliberate {
+        comparability::unlike_durability(&all).into_iter().collect()
+    } else {
+        unlike.iter().map(|why| format!("compared with --force although {why}")).chain(tolerated).collect()
+    };
+    let first = &a.runs[0].document;
+    let file = noise::read_all(stores, &first.machine.hardware_id)?;
+    let noise = noise::chosen(file.as_ref(), first);
+    let primary = if question.metrics.is_empty() {
+        deciding(all.iter().map(|run| &run.document))
+    } else {
+        metric::canonical(&question.metrics)
+    };
+    Ok(verdict::compare(
+        a,
+        b,
+        noise,
+        VerdictOptions { primary, warnings, command_line: question.command_line },
+    ))
+}
+
+/// Compares any number of sources. Each source with enough comparable runs is also tested for a significant
+/// difference from the first source.
+///
+/// # Errors
+/// If a metric is unknown, or a noise file cannot be read.
+pub fn compare_sources(
+    sources: &[Source],
+    stores: &[PathBuf],
+    options: &CompareOptions,
+) -> anyhow::Result<OverlayDocument> {
+    fn testable(source: &Source) -> Option<&RunSet> {
+        source.runs.as_ref().filter(|set| set.runs.len() >= stats::PAIRS_MIN)
+    }
+    check_metrics(&options.metrics)?;
+    let mut document = OverlayDocument::new(sources, options.command_line.clone());
+    document.metrics = metric::canonical(&options.metrics);
+    for (source, entry) in sources.iter().zip(&mut document.sources).skip(1) {
+        let Some((baseline, candidate)) = testable(&sources[0]).zip(testable(source)) else { continue };
+        match answer(baseline, candidate, stores, options.clone()) {
+            Ok(comparison) => {
+                entry.finding = Some(comparison.finding);
+                entry.verdict = Some(format!(
+                    "{} ({})",
+                    sentence::verdict(&comparison),
+                    sentence::pairs_words(&comparison)
+                ));
+            }
+            Err(error) if error.is::<CompareError>() => entry.verdict = Some(format!("no verdict: {error}")),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(document)
+}
+
+/// Returns the names of the predefined metrics.
+fn names() -> Vec<&'static str> {
+    METRICS.iter().map(|(name, _)| *name).collect()
+}
+
+/// Checks that all named metrics exist.
+///
+/// # Errors
+/// Returns [`CompareError::NoMetric`] for the first unknown name.
+pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
+    match names.iter().find(|name| metric::lookup(name).is_none()) {
+        Some(name) => Err(CompareError::NoMetric { name: name.clone() }),
+        None => Ok(()),
+    }
+}
+
+/// Computes the noise floor from a set of identical runs, saves it in `store` and returns it with its path. If
+/// `disturbed` is set, runs with CPU steal time are included.
+///
+/// # Errors
+/// If the runs are not comparable or too few, or the file cannot be written.
+pub fn keep_noise(
+    side: &RunSet,
+    store: &Path,
+    disturbed: bool,
+) -> anyhow::Result<(noise::NoiseEntry, PathBuf)> {
+    let unlike = comparability::mismatches(&side.runs.iter().collect::<Vec<_>>()).blocking;
+    if !unlike.is_empty() {
+        return Err(CompareError::Unlike(unlike).into());
+    }
+    let entry = noise::measured(side, disturbed)?;
+    let path = noise::keep(store, &side.runs[0].document.machine.hardware_id, entry.clone())?;
+    Ok((entry, path))
+}

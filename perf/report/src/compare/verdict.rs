@@ -1,0 +1,339 @@
+//! Builds the comparison document from two sides. `--json` prints it, and the table and the HTML page are rendered
+//! from it.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use text::exit;
+
+use super::comparability::{self, Difference};
+use super::metric::{self, LatencyMetric};
+use super::metric_comparison::MetricComparison;
+use super::noise::Noise;
+use super::runs::{self, RunSet};
+use super::stats::{Finding, PAIRS_MIN};
+use crate::Run;
+use crate::assess::judgement::RunProblem;
+use crate::judge::{Figure, LimitVerdict, RunFacts};
+use crate::latency::figures::Percentiles;
+
+/// Schema version of the comparison document.
+pub const COMPARISON_SCHEMA_VERSION: u32 = 1;
+
+/// A comparison and its supporting data.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ComparisonDocument {
+    /// [`COMPARISON_SCHEMA_VERSION`].
+    pub schema_version: u32,
+    /// Always `comparison`. This distinguishes the document from a run's report.
+    pub kind: String,
+    /// The baseline side.
+    pub a: SideDocument,
+    /// The side that is compared with the baseline.
+    pub b: SideDocument,
+    /// The first run's workload name.
+    pub workload: String,
+    /// The first run's durability mode.
+    pub durability: String,
+    /// The first run's hardware ID.
+    pub hardware_id: String,
+    /// Number of pairs of runs.
+    pub pairs: usize,
+    /// Whether the two runs of each pair were consecutive.
+    pub interleaved: bool,
+    /// The noise floors used for the verdict.
+    pub noise: Noise,
+    /// One row per metric that both sides have.
+    pub metrics: Vec<MetricComparison>,
+    /// The worst finding among the primary metrics. A candidate with a `failure` is never `faster` or `no_change`.
+    pub finding: Finding,
+    /// Why the candidate fails whatever its metrics show.
+    #[serde(default)]
+    pub failure: Option<CandidateFailure>,
+    /// Warnings about invalid runs, excluded runs and forced comparisons.
+    pub warnings: Vec<String>,
+    /// The settings and properties that differ between the sides.
+    pub differences: Vec<Difference>,
+    /// The command line that reproduces the comparison.
+    pub command_line: String,
+}
+
+/// An unmet SLO, failed records, or consumers or replicas that fell behind, in at least half of the candidate's runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CandidateFailure {
+    /// The comparison's exit code, except that a regression replaces 6.
+    pub exit_code: u8,
+    /// The evidence from the last such run.
+    pub reason: String,
+}
+
+impl CandidateFailure {
+    fn of(a: &RunSet, b: &RunSet, pairs: usize) -> Option<Self> {
+        let mut problems = b.problems();
+        let evidence = problems
+            .remove(&RunProblem::SloViolated)
+            .or_else(|| problems.remove(&RunProblem::SloNotAssessed));
+        let slo = match (b.slos_verdict(), evidence) {
+            (LimitVerdict::Met, _) => None,
+            (_, None) => Some(Self {
+                exit_code: exit::INVALID,
+                reason: "too many runs are partial to assess the SLOs".to_string(),
+            }),
+            (LimitVerdict::Unmet, Some((_, reason))) => Some(Self { exit_code: exit::SLO, reason }),
+            (LimitVerdict::Open, Some((_, reason))) => {
+                let reason = format!("{reason}, but noise or the load generator may have caused that");
+                Some(Self { exit_code: exit::INVALID, reason })
+            }
+        };
+
+        let is_closed_loop = b.runs[0].document.load.arrivals.records_per_s().is_none();
+        let lag = [RunProblem::ConsumersBehind, RunProblem::ReplicasBehind].map(|problem| {
+            let reason = b.usual(problem)?;
+            match a.usual(problem) {
+                None if pairs >= PAIRS_MIN => Some(Self { exit_code: exit::REGRESSION, reason }),
+                // A closed loop is meant to overload both sides.
+                Some(_) if is_closed_loop => None,
+                _ => Some(Self { exit_code: exit::INVALID, reason }),
+            }
+        });
+
+        // Failed records have no latency, so the remaining ones prove nothing.
+        let is_unproven = |Run { document, .. }: &Run| {
+            let moved = document.throughput.records + document.throughput_read.map_or(0, |read| read.records);
+            document.validity.failed_share > 0.0 || moved == 0
+        };
+        let invalid = b.usual(RunProblem::Invalid).filter(|_| b.runs.iter().any(is_unproven));
+        let invalid = invalid.map(|reason| Self { exit_code: exit::INVALID, reason });
+
+        [slo]
+            .into_iter()
+            .chain(lag)
+            .chain([invalid])
+            .flatten()
+            .min_by_key(|failure| failure.exit_code == exit::INVALID)
+    }
+}
+
+/// One side of a comparison.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SideDocument {
+    /// The path given on the command line.
+    pub path: String,
+    /// The side's overrides, such as `partitions=6`, if its runs were made for this comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// The first run's broker.
+    pub broker: String,
+    /// The first run's benchmark tool version.
+    pub tool_version: String,
+    /// The side's runs in chronological order.
+    pub runs: Vec<String>,
+    /// Percentiles over the merged samples of all runs.
+    pub merged: MergedLatencies,
+    /// Whether the broker was saturated in any run.
+    #[serde(default)]
+    pub saturated: bool,
+}
+
+/// The merged latency percentiles of one side, in microseconds.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct MergedLatencies {
+    /// From the scheduled send to the acknowledgement.
+    pub response_us: Option<Percentiles>,
+    /// From the actual send to the acknowledgement.
+    pub service_us: Option<Percentiles>,
+    /// From the scheduled send to receipt by a consumer.
+    pub end_to_end_us: Option<Percentiles>,
+    /// From a fetch request to its complete response.
+    pub fetch_us: Option<Percentiles>,
+}
+
+/// Options for computing the verdict.
+#[derive(Debug, Clone, Default)]
+pub struct VerdictOptions {
+    /// Names of the metrics that decide the verdict. They must already be validated.
+    pub primary: Vec<String>,
+    /// Warnings about the comparability of the runs.
+    pub warnings: Vec<String>,
+    /// The command line that reproduces the comparison.
+    pub command_line: String,
+}
+
+/// Compares two sides, pairing their runs in chronological order.
+pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) -> ComparisonDocument {
+    let mut pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
+    if excludes_partial_runs(a, b) {
+        pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
+    }
+    let metrics = compare_metrics(&pairs, &noise, &choices.primary);
+
+    let failure = CandidateFailure::of(a, b, pairs.len());
+    let finding = match (worst(&choices.primary, &metrics), failure.as_ref().map(|failure| failure.exit_code))
+    {
+        (finding, None) => finding,
+        (_, Some(exit::SLO)) => Finding::Failed,
+        (Finding::Slower, _) | (_, Some(exit::REGRESSION)) => Finding::Slower,
+        _ => Finding::TooFewPairs,
+    };
+
+    let first = &a.runs[0].document;
+    ComparisonDocument {
+        schema_version: COMPARISON_SCHEMA_VERSION,
+        kind: "comparison".to_string(),
+        workload: first.workload.clone(),
+        durability: first.durability.label.clone(),
+        hardware_id: first.machine.hardware_id.clone(),
+        pairs: pairs.len(),
+        interleaved: is_interleaved(&pairs),
+        finding,
+        failure,
+        warnings: warnings(a, b, pairs.len(), &metrics, &choices),
+        differences: comparability::differences(&a.runs, &b.runs),
+        a: side(a),
+        b: side(b),
+        noise,
+        metrics,
+        command_line: choices.command_line,
+    }
+}
+
+/// Returns whether to exclude partial runs, which must not affect a verdict. If there are too few pairs for a verdict
+/// anyway, partial runs are kept so that their figures are shown.
+fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
+    a.runs.len().min(b.runs.len()) >= PAIRS_MIN
+}
+
+fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) -> Vec<MetricComparison> {
+    let reports: Vec<_> = pairs
+        .iter()
+        .map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document), run.document.facts())))
+        .collect();
+
+    let rows = metric::including(primary).into_iter().filter_map(|(name, spec)| {
+        let latency = LatencyMetric::parse(&name);
+        let figure = |(run, json, facts): &(&Run, Value, RunFacts)| {
+            let value = spec.of(json).or_else(|| latency?.value(&run.latency))?;
+            Some(Figure::of(
+                facts,
+                &run.document.measurement(&spec.path, Some(value), spec.scale, Some(&run.latency)),
+            ))
+        };
+        let figures: Vec<_> = reports.iter().filter_map(|[a, b]| figure(a).zip(figure(b))).collect();
+
+        let floor = noise.floors.get(latency.and_then(LatencyMetric::noise_metric).unwrap_or(&name));
+        let compared = MetricComparison::change(&name, &spec, &figures, floor.copied())?;
+        Some(MetricComparison { primary: primary.contains(&name), ..compared })
+    });
+    rows.collect()
+}
+
+/// Returns the worst finding among the primary metrics. A regression is worst, followed by too few pairs or a missing
+/// metric.
+fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
+    let rank = |finding: &Finding| match finding {
+        Finding::Slower | Finding::Failed => 0,
+        Finding::TooFewPairs => 1,
+        Finding::Faster => 2,
+        Finding::NoChange => 3,
+    };
+    let of = |name: &String| {
+        rows.iter().find(|row| row.metric == *name).map_or(Finding::TooFewPairs, |row| row.finding)
+    };
+    primary.iter().map(of).min_by_key(rank).unwrap_or(Finding::TooFewPairs)
+}
+
+/// Returns whether the two runs of every pair were consecutive.
+fn is_interleaved(pairs: &[(&Run, &Run)]) -> bool {
+    let mut starts: Vec<(u64, usize)> = pairs
+        .iter()
+        .enumerate()
+        .flat_map(|(i, (a, b))| [(a.document.started_unix_ms, i), (b.document.started_unix_ms, i)])
+        .collect();
+    starts.sort_unstable();
+    starts.as_chunks::<2>().0.iter().all(|[first, second]| first.1 == second.1)
+}
+
+fn warnings(
+    a: &RunSet,
+    b: &RunSet,
+    pairs: usize,
+    metrics: &[MetricComparison],
+    choices: &VerdictOptions,
+) -> Vec<String> {
+    let mut out = choices.warnings.clone();
+    out.extend(runs::caveats([("A", a), ("B", b)]));
+
+    if a.runs.len() != b.runs.len() {
+        let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
+        let alone =
+            if many - few == 1 { "1 run has".to_string() } else { format!("{} runs have", many - few) };
+        out.push(format!("{alone} no partner on the other side: excluded from the pairs"));
+    }
+    if pairs < a.runs.len().min(b.runs.len()) {
+        out.push("pairs with a partial run are excluded".to_string());
+    }
+
+    for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
+        let missing = pairs - row.comparison.pairs;
+        out.push(format!(
+            "{}: {missing} of {pairs} pairs lack this metric or have too few samples",
+            row.label
+        ));
+    }
+    for name in choices.primary.iter().filter(|name| metrics.iter().all(|row| row.metric != **name)) {
+        out.push(format!("{name} was not measured on both sides"));
+    }
+    out
+}
+
+fn side(side: &RunSet) -> SideDocument {
+    let first = &side.runs[0].document;
+    let latency = &side.latency;
+    SideDocument {
+        path: side.path.display().to_string(),
+        label: side.label.clone(),
+        broker: first.broker.name.clone(),
+        tool_version: first.tool_version.clone(),
+        runs: side.runs.iter().map(|run| run.document.run_id.clone()).collect(),
+        saturated: side.runs.iter().any(|run| run.document.saturation().is_some()),
+        merged: MergedLatencies {
+            response_us: Percentiles::of(latency.produce_response.as_ref()),
+            service_us: Percentiles::of(latency.produce_service.as_ref()),
+            end_to_end_us: Percentiles::of(latency.end_to_end.as_ref()),
+            fetch_us: Percentiles::of(latency.fetch.as_ref()),
+        },
+    }
+}
+
+impl SideDocument {
+    /// Returns the side's display name.
+    pub fn name(&self) -> &str {
+        self.label.as_ref().unwrap_or(&self.path)
+    }
+}
+
+impl ComparisonDocument {
+    /// Names the sides whose broker was saturated, if any.
+    pub fn saturation_mark(&self) -> Option<&'static str> {
+        match (self.a.saturated, self.b.saturated) {
+            (true, true) => Some("A and B saturated"),
+            (true, false) => Some("A saturated"),
+            (false, true) => Some("B saturated"),
+            (false, false) => None,
+        }
+    }
+
+    /// Returns the primary metrics, which decide the verdict.
+    pub fn primary(&self) -> impl Iterator<Item = &MetricComparison> {
+        self.metrics.iter().filter(|row| row.primary)
+    }
+
+    /// Returns the exit code: 10 for a regression, 99 for an unmet SLO, 6 if there is no verdict, and 0 otherwise.
+    pub fn exit_code(&self) -> u8 {
+        match self.finding {
+            Finding::Slower => exit::REGRESSION,
+            Finding::TooFewPairs => exit::INVALID,
+            Finding::Failed => exit::SLO,
+            Finding::Faster | Finding::NoChange => 0,
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! A single run: its report, its latency samples and its directory.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | [`document`] | `report.json` |
+//! | [`data`] | Its verdict, settings, load, broker and machine |
+//! | [`cause`], [`limit`] | Why a run is invalid or partial, and which part limited it |
+//! | `samples` | A report together with its histograms |
+//! | `files` | Reads and writes a run's directory |
+
+pub mod cause;
+pub mod data;
+pub mod document;
+mod files;
+pub mod limit;
+mod samples;
+
+pub use files::{ReadRunError, is_run, read};
+pub use samples::Run;

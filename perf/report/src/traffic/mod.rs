@@ -1,0 +1,9 @@
+//! What a report says about the producers and consumers. Each file has the data of one section.
+
+pub mod drain;
+pub mod events;
+pub mod faults;
+pub mod generator;
+pub mod groups;
+pub mod send_delay;
+pub mod tail;
