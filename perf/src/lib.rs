@@ -5,20 +5,15 @@
 //! |---|---|
 //! | [`mod@bench`] | `ringlog bench`: starts a broker, runs a load, verifies the data and writes a report |
 //! | [`versus`] | Interleaved comparison of Ringlog with another broker |
-//! | [`deploy`] | Temporary clusters of any broker, on this machine or on SSH hosts |
-//! | [`ssh`] | Runs commands on other hosts through the OpenSSH client |
 //! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
 //! | [`report_command`] | `ringlog report`: the commands that work on saved runs |
 //! | [`exit`] | The exit codes of the benchmark's errors and verdicts |
-//! | `certificate` | A temporary certificate for brokers that a benchmark starts |
-//! | `process` | Signalling and waiting for child processes |
 //! | [`quantity`] | Parsing of the option values that describe a load |
-//! | `scratch` | Temporary data directories and their cleanup |
-//! | `topology` | The physical core and NUMA node of each CPU |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
 //! admin endpoint. The load generator is the [`load`] crate, and the Kafka client is the [`client`] crate. The
-//! `report` crate has the results and judges them, and the [`render`] crate shows them.
+//! `report` crate has the results and judges them, and the [`render`] crate shows them. The [`deploy`] crate
+//! starts brokers.
 //!
 //! Release builds optimise this crate only lightly. Code that runs per record, per request or inside a measured loop
 //! belongs in `load` or `client`, behind a function without type parameters.
@@ -27,20 +22,16 @@
 #[macro_use]
 extern crate text;
 
+use ::deploy; // ALIAS
+use ::deploy::{certificate, process, scratch, ssh, topology}; // ALIAS
 pub use client::admin; // ALIAS
 pub use text::{color, default_dirs, layout, printable, stop}; // ALIAS
 
 pub mod bench;
-mod certificate;
-pub mod deploy;
 pub mod exit;
 pub mod floors;
-mod process;
 pub mod quantity;
 pub mod report_command;
-mod scratch;
-pub mod ssh;
-mod topology;
 pub mod versus;
 
 // ALIAS: the paths from before the crates `report` and `render`.

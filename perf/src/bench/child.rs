@@ -239,18 +239,6 @@ pub(super) fn all_ready(
     Ok(brokers)
 }
 
-/// Returns the `--version` output of a Ringlog binary, such as `ringlog 0.1.0`.
-///
-/// # Errors
-/// If `exe` cannot be run or is not a Ringlog binary.
-pub fn version_of(exe: &Path) -> anyhow::Result<String> {
-    let output = Command::new(exe).arg("--version").stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("cannot start {}", exe.display()))?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_string();
-    ensure!(said.starts_with("ringlog "), "{} is not a ringlog binary", exe.display());
-    Ok(said)
-}
-
 /// Error returned when a broker exits or times out before it is ready.
 #[derive(Debug, thiserror::Error)]
 #[error("the broker did not start: {said}")]

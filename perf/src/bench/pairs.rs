@@ -147,7 +147,7 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
         }
         if let Some(binary) = &load.broker_binary {
             anyhow::ensure!(!load.null, exit::UsageError::new("the null broker has no binary; drop --null"));
-            super::child::version_of(binary).map_err(exit::UsageError::because)?;
+            deploy::version_of(binary).map_err(exit::UsageError::because)?;
         }
     }
     Ok(loads)

@@ -17,7 +17,7 @@ use load::provision;
 use super::BenchArgs;
 use super::backlog::BacklogReading;
 use super::broker_events::BrokerEventSampler;
-use super::child::{self, BrokerProcess, all_ready, version_of};
+use super::child::{self, BrokerProcess, all_ready};
 use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
 use super::{cluster, cpu_stats, disk, io_backend, run_floors};
@@ -136,7 +136,7 @@ impl Target {
         };
         let name = match &args.broker_binary {
             None => format!("ringlog {}", identity::build()),
-            Some(exe) => version_of(exe).map_err(UsageError::because)?,
+            Some(exe) => deploy::version_of(exe).map_err(UsageError::because)?,
         };
         let start_cpus = cpus
             .iter()

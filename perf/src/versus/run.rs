@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
 use load::plan::Pace;
+use text::shell::quoted;
 
 use super::args::{VersusArgs, texts};
 use super::comparison::ComparisonPlan;
@@ -21,7 +22,6 @@ use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ce
 use crate::exit;
 use crate::judge::LimitVerdict;
 use crate::report::{calendar, folder, machine, units};
-use crate::ssh::shell::quoted;
 use crate::stop::check_interrupt;
 
 /// Runs a comparison and returns its exit code.

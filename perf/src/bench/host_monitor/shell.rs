@@ -7,8 +7,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use text::shell::quoted_path;
 
-use crate::ssh::shell::quoted_path;
 use crate::ssh::{HostOptions, MonitoredHost, SshProcess};
 
 const SCRIPT: &str = include_str!("sample.sh");

@@ -5,18 +5,18 @@
 //! | `args` | Command-line flags that name hosts |
 //! | `host` | Destinations, broker hosts and monitored hosts |
 //! | `process` | The `ssh` process |
-//! | `shell` | Quoting, and passing a script through any login shell |
+//! | `shell` | Passes a script through any login shell |
 //! | `remote_shell` | Commands and uploads on a host that has no Ringlog yet |
 //! | `channel` | JSON messages with heartbeats |
 
 mod args;
-pub(crate) mod channel;
+pub mod channel;
 mod host;
 mod process;
 pub(crate) mod remote_shell;
-pub(crate) mod shell;
+mod shell;
 
 pub use args::HostArgs;
-pub(crate) use args::{HostOptions, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT, TIMEOUT_DEFAULT};
+pub use args::{HostOptions, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT, TIMEOUT_DEFAULT};
 pub use host::{BrokerHost, MonitoredHost};
-pub(crate) use process::{PENDING_LOGINS_MAX, SshProcess};
+pub use process::{PENDING_LOGINS_MAX, SshProcess};

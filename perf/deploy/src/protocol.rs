@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use report::run::data::MachineFingerprint;
 use serde::{Deserialize, Serialize};
 
 use super::placeholders::Placeholders;
-use crate::report::data::MachineFingerprint;
 
 /// A request from the coordinator. It waits for each response before it sends the next request, except for `Stop`.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use client::Client;
 use client::connection_config::ConnectionConfig;
+use text::exit::{self, RunFailed};
+use text::stop::check_interrupt;
 use wire::describe_configs::{self, ConfigType, RESOURCE_BROKER};
 use wire::metadata;
 
@@ -16,24 +18,22 @@ use super::connection::{AgentConnection, POLL};
 use super::definition::BrokerDefinition;
 use super::launch::{self, ADMIN_PORT, BrokerPlacement, CLIENT_PORT, ClusterSpec, TLS_PORT};
 use super::protocol::{AgentRequest, StartedBroker};
-use crate::exit::{self, RunFailed};
 use crate::process::{last_output_line, poll_until};
 use crate::ssh::{MonitoredHost, PENDING_LOGINS_MAX};
-use crate::stop::check_interrupt;
 
 /// The brokers are killed and their data is deleted on drop.
 #[derive(Debug)]
-pub(crate) struct RunningCluster {
+pub struct RunningCluster {
     /// Each broker's `HOST:PORT`, in the order of their IDs.
-    pub(crate) addresses: Vec<String>,
+    pub addresses: Vec<String>,
     /// The TLS listeners, which are open if the cluster has a certificate.
-    pub(crate) tls_addresses: Vec<String>,
+    pub tls_addresses: Vec<String>,
     /// Time from the start of the last broker's process until every broker listed all brokers.
-    pub(crate) ready: Duration,
+    pub ready: Duration,
     /// The first broker's command line for the report, with placeholders and without the user's settings.
-    pub(crate) command: Vec<String>,
+    pub command: Vec<String>,
     /// The definition's description, followed by the first broker's tuning.
-    pub(crate) about: String,
+    pub about: String,
     has_admin: bool,
     members: Vec<ClusterMember>,
 }
@@ -61,7 +61,7 @@ impl RunningCluster {
         let mut about = definition.about.clone();
         if let Some(tuning) = &definition.tuning {
             let tuning = format!("{}, unless a setting changes them", launches[0].placeholders.fill(tuning));
-            crate::report::terminal::note(&format!("tuning  {tuning}"));
+            text::terminal::note(&format!("tuning  {tuning}"));
             about = format!("{about}; {tuning}");
         }
 
@@ -133,18 +133,18 @@ impl RunningCluster {
     }
 
     /// Returns an error that names the host if a broker has stopped or the connection to its agent is lost.
-    pub(crate) fn check(&self) -> anyhow::Result<()> {
+    pub fn check(&self) -> anyhow::Result<()> {
         self.members.iter().try_for_each(|member| member.agent.check().map_err(|error| member.add_log(error)))
     }
 
     /// Returns the process IDs of the brokers on this machine.
-    pub(crate) fn local_pids(&self) -> Vec<u32> {
+    pub fn local_pids(&self) -> Vec<u32> {
         let local = self.members.iter().filter(|member| member.placement.destination.is_none());
         local.filter_map(|member| Some(member.process.as_ref()?.pid)).collect()
     }
 
     /// Returns the brokers on SSH hosts.
-    pub(crate) fn monitored_hosts(&self) -> Vec<MonitoredHost> {
+    pub fn monitored_hosts(&self) -> Vec<MonitoredHost> {
         let host = |member: &ClusterMember| {
             let (destination, process) = (member.placement.destination.clone()?, member.process.as_ref()?);
             Some(MonitoredHost { destination, pid: Some(process.pid), data_dir: Some(process.dir.clone()) })
@@ -153,7 +153,7 @@ impl RunningCluster {
     }
 
     /// Returns the addresses of the brokers' admin endpoints, if they have any.
-    pub(crate) fn admin_addresses(&self) -> Vec<String> {
+    pub fn admin_addresses(&self) -> Vec<String> {
         if !self.has_admin {
             return Vec::new();
         }
@@ -161,7 +161,7 @@ impl RunningCluster {
     }
 
     /// Returns the values of `--broker-admin` for a run against this cluster.
-    pub(crate) fn admin_overrides(&self) -> Vec<String> {
+    pub fn admin_overrides(&self) -> Vec<String> {
         if !self.has_admin {
             return vec!["none".to_owned()];
         }
@@ -195,7 +195,7 @@ impl ClusterMember {
 
     /// Adds the broker's last message to an error that has no more specific cause.
     fn add_log(&self, error: anyhow::Error) -> anyhow::Error {
-        if exit::code(&error) != exit::FAILED {
+        if client::exit::code(&error) != exit::FAILED {
             return error;
         }
         let log = fs::read_to_string(&self.log).unwrap_or_default();

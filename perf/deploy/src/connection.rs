@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::de::DeserializeOwned;
+use text::exit::{self, RunFailed};
+use text::stop::check_interrupt;
 
 use super::protocol::{AgentMessage, AgentRequest};
-use crate::exit::{self, RunFailed};
 use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 use crate::ssh::{HostOptions, SshProcess};
-use crate::stop::check_interrupt;
 
 /// The name of this machine in messages.
 pub(super) const LOCAL_HOST: &str = "localhost";

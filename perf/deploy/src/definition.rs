@@ -9,113 +9,119 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::Deserialize;
+use text::exit::UsageError;
+use text::quantity::DurationArg;
 
 use super::probes::find_program;
-use crate::exit::UsageError;
-use crate::quantity::DurationArg;
 
 /// A broker definition from `perf/peers/NAME.toml`.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct BrokerDefinition {
+pub struct BrokerDefinition {
     /// The definition's file name without its extension. Set by `read`.
     #[serde(skip)]
-    pub(crate) name: String,
+    pub name: String,
     /// The definition's directory. Set by `read`.
     #[serde(skip)]
-    pub(crate) here: PathBuf,
-    pub(crate) title: String,
-    pub(crate) version: String,
+    pub here: PathBuf,
+    /// The broker's name for display.
+    pub title: String,
+    /// The broker's version.
+    pub version: String,
     /// A description of the broker for the report.
     #[serde(default)]
-    pub(crate) about: String,
+    pub about: String,
     /// How a temporary broker is fitted to its host, for the report. It may use `{heap}`, `{cpus}` and the thread counts.
-    pub(crate) tuning: Option<String>,
+    pub tuning: Option<String>,
     /// Programs that must be in `PATH` where the broker runs.
     #[serde(default)]
-    pub(crate) needs: Vec<String>,
-    pub(crate) fetch: Option<DownloadSpec>,
+    pub needs: Vec<String>,
+    /// How to download the broker.
+    pub fetch: Option<DownloadSpec>,
     /// Absent for a broker that can be used only as an existing cluster.
     #[serde(default)]
-    pub(crate) start: StartSpec,
+    pub start: StartSpec,
+    /// How long to warm up a new broker.
     #[serde(default)]
-    pub(crate) warm: WarmUpSpec,
+    pub warm: WarmUpSpec,
     /// Topic settings that apply in every mode.
     #[serde(default)]
-    pub(crate) topic: BTreeMap<String, String>,
-    pub(crate) mode: Vec<Mode>,
+    pub topic: BTreeMap<String, String>,
+    /// The durability modes.
+    pub mode: Vec<Mode>,
 }
 
 /// How to download the broker's packages.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct DownloadSpec {
+pub struct DownloadSpec {
     /// A program that replaces the download if it is in `PATH`. It is copied to `proof`, and its `--version` replaces
     /// the definition's version.
-    pub(crate) program: Option<String>,
+    pub program: Option<String>,
     /// Programs that the steps need. They are not needed once the package is cached.
     #[serde(default)]
-    pub(crate) needs: Vec<String>,
+    pub needs: Vec<String>,
     /// Commands to run in order.
-    pub(crate) steps: Vec<Vec<String>>,
+    pub steps: Vec<Vec<String>>,
     /// A file in `{home}` whose existence shows that the download has completed.
-    pub(crate) proof: String,
+    pub proof: String,
 }
 
 /// How to start the broker.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct StartSpec {
+pub struct StartSpec {
     /// Files to write to `{run}` before the start. Maps each file name to a template next to the definition, whose
     /// placeholders are expanded.
     #[serde(default)]
-    pub(crate) files: BTreeMap<String, String>,
+    pub files: BTreeMap<String, String>,
     /// Commands to run on the empty data directory before the start.
     #[serde(default)]
-    pub(crate) prepare: Vec<Vec<String>>,
-    pub(crate) command: Vec<String>,
+    pub prepare: Vec<Vec<String>>,
+    /// The broker's command line.
+    pub command: Vec<String>,
     /// Extra arguments that add a TLS listener on `{port3}`, used only if a row needs TLS. Empty if the broker does
     /// not support it.
     #[serde(default)]
-    pub(crate) tls: Vec<String>,
+    pub tls: Vec<String>,
     /// Extra arguments for each broker of a cluster. Without this key, only a single broker can be started.
-    pub(crate) cluster: Option<Vec<String>>,
+    pub cluster: Option<Vec<String>>,
     /// Extra arguments for each of the user's settings. `{setting}` becomes `NAME=${env:VARIABLE}`, because a value may
     /// be a password and other users can read a command line.
     #[serde(default)]
-    pub(crate) setting: Vec<String>,
+    pub setting: Vec<String>,
     /// Instead of `setting`, the Java properties file among `files` to which the user's settings are appended.
-    pub(crate) settings_file: Option<String>,
+    pub settings_file: Option<String>,
     /// Whether the broker can run on an SSH host: it listens on `{bind}`, advertises `{host}` and needs no `{here}`.
     #[serde(default)]
-    pub(crate) remote: bool,
+    pub remote: bool,
     /// Whether the broker serves Ringlog's admin endpoint on `{port4}`.
     #[serde(default)]
-    pub(crate) admin: bool,
+    pub admin: bool,
     /// The oldest major version of Java that runs the broker.
-    pub(crate) java: Option<u32>,
+    pub java: Option<u32>,
     #[serde(default)]
-    pub(crate) env: BTreeMap<String, String>,
+    pub env: BTreeMap<String, String>,
     /// Timeout for each `prepare` step, and for Metadata responses to list every broker.
-    pub(crate) ready_within: DurationArg,
+    pub ready_within: DurationArg,
     /// Time between SIGTERM and SIGKILL, for a command such as `docker run` that must pass the signal on. Without this
     /// key, the broker is killed at once, because its data is deleted anyway.
-    pub(crate) stop_within: Option<DurationArg>,
+    pub stop_within: Option<DurationArg>,
 }
 
 /// The initial warm-up that a broker needs after startup, in addition to each run's own warm-up.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct WarmUpSpec {
+pub struct WarmUpSpec {
     /// Minimum duration of saturating load, or zero for none.
-    pub(crate) at_least: Option<DurationArg>,
+    pub at_least: Option<DurationArg>,
     /// The maximum duration of the saturating load.
-    pub(crate) at_most: Option<DurationArg>,
+    pub at_most: Option<DurationArg>,
 }
 
 impl WarmUpSpec {
     /// Returns the shortest and longest warm-up.
-    pub(crate) fn time(&self) -> RangeInclusive<Duration> {
+    pub fn time(&self) -> RangeInclusive<Duration> {
         let at_least = self.at_least.map_or(Duration::ZERO, |time| time.0);
         at_least..=self.at_most.map_or(at_least, |time| time.0).max(at_least)
     }
@@ -124,20 +130,21 @@ impl WarmUpSpec {
 /// A durability mode of the broker.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct Mode {
-    pub(crate) name: String,
+pub struct Mode {
+    /// The mode's name.
+    pub name: String,
     /// Whether records are flushed to disk before they are acknowledged.
-    pub(crate) flushed: bool,
+    pub flushed: bool,
     /// A human-readable description of the mode.
-    pub(crate) meaning: String,
+    pub meaning: String,
     /// The topic settings that select this mode.
     #[serde(default)]
-    pub(crate) topic: BTreeMap<String, String>,
+    pub topic: BTreeMap<String, String>,
 }
 
 impl BrokerDefinition {
     /// Reads `DIR/NAME.toml`.
-    pub(crate) fn read(dir: &Path, name: &str) -> anyhow::Result<BrokerDefinition> {
+    pub fn read(dir: &Path, name: &str) -> anyhow::Result<BrokerDefinition> {
         let path = dir.join(format!("{name}.toml"));
         let text = std::fs::read_to_string(&path).with_context(|| {
             format!(
@@ -158,9 +165,9 @@ impl BrokerDefinition {
     }
 
     /// Makes Ringlog's definition run `binary`, if given, which is then copied to the hosts like any other package.
-    pub(crate) fn with_binary(mut self, binary: Option<&Path>) -> anyhow::Result<BrokerDefinition> {
+    pub fn with_binary(mut self, binary: Option<&Path>) -> anyhow::Result<BrokerDefinition> {
         let Some(binary) = binary.map(std::path::absolute).transpose()? else { return Ok(self) };
-        let version = crate::bench::child::version_of(&binary).map_err(UsageError::because)?;
+        let version = crate::binary::version_of(&binary).map_err(UsageError::because)?;
         let path = binary.display().to_string();
 
         self.version = version.replacen("ringlog ", "", 1);
@@ -178,12 +185,12 @@ impl BrokerDefinition {
     }
 
     /// Returns the programs that must be in `PATH` on the brokers' hosts.
-    pub(crate) fn host_programs(&self) -> Vec<&str> {
+    pub fn host_programs(&self) -> Vec<&str> {
         self.needs.iter().map(String::as_str).collect()
     }
 
     /// Checks that the definition says how to start `nodes` brokers, with settings and on SSH hosts if requested.
-    pub(crate) fn check(&self, nodes: usize, has_settings: bool, remote: bool) -> anyhow::Result<()> {
+    pub fn check(&self, nodes: usize, has_settings: bool, remote: bool) -> anyhow::Result<()> {
         let takes_settings = !self.start.setting.is_empty() || self.start.settings_file.is_some();
         let (action, key) = match () {
             () if self.start.command.is_empty() => {
@@ -201,7 +208,7 @@ impl BrokerDefinition {
     }
 
     /// Returns the mode named `word`. Failing that, `flushed` and `unflushed` select the first mode of that kind.
-    pub(crate) fn mode(&self, word: &str) -> Option<&Mode> {
+    pub fn mode(&self, word: &str) -> Option<&Mode> {
         self.mode.iter().find(|mode| mode.name == word).or_else(|| match word {
             "flushed" => self.mode.iter().find(|mode| mode.flushed),
             "unflushed" => self.mode.iter().find(|mode| !mode.flushed),
@@ -245,7 +252,7 @@ mod tests {
 
     #[test]
     fn built_in_broker_definitions_are_valid() {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers");
         for name in known(&dir).split(", ") {
             let peer = BrokerDefinition::read(&dir, name).expect(name);
             for file in peer.start.files.values() {

@@ -16,12 +16,12 @@ const LOOK: Duration = Duration::from_millis(5);
 const PARENT_VARIABLE: &str = "RINGLOG_BENCH_PARENT";
 
 /// Arranges for a `ringlog bench` child to get `signal` when the thread that starts it ends, even by SIGKILL.
-pub(crate) fn tie_to_this_thread(command: &mut Command, signal: Signal) {
+pub fn tie_to_this_thread(command: &mut Command, signal: Signal) {
     command.env(PARENT_VARIABLE, format!("{}:{}", std::process::id(), signal.as_raw()));
 }
 
 /// The child's part of [`tie_to_this_thread`]. Fails if the parent has already exited.
-pub(crate) fn follow_parent() -> io::Result<()> {
+pub fn follow_parent() -> io::Result<()> {
     let request = std::env::var(PARENT_VARIABLE).ok().and_then(|text| {
         let (pid, signal) = text.split_once(':')?;
         Pid::from_raw(pid.parse().ok().filter(|pid| *pid > 0)?)
@@ -36,7 +36,7 @@ pub(crate) fn follow_parent() -> io::Result<()> {
 }
 
 /// Sends a signal to `child`. Errors are ignored, because the process may have exited already.
-pub(crate) fn signal(child: &Child, signal: Signal) {
+pub fn signal(child: &Child, signal: Signal) {
     let _ = kill_process(Pid::from_child(child), signal);
 }
 
@@ -44,12 +44,12 @@ pub(crate) fn signal(child: &Child, signal: Signal) {
 ///
 /// # Errors
 /// If the process's status cannot be read.
-pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option<ExitStatus>> {
+pub fn end_within(child: &mut Child, time: Duration) -> io::Result<Option<ExitStatus>> {
     poll_until(time, LOOK, || child.try_wait())
 }
 
 /// Calls `probe` at every `interval` until it returns a value or fails. Returns `None` after `timeout`.
-pub(crate) fn poll_until<T, E>(
+pub fn poll_until<T, E>(
     timeout: Duration,
     interval: Duration,
     mut probe: impl FnMut() -> Result<Option<T>, E>,
@@ -65,13 +65,16 @@ pub(crate) fn poll_until<T, E>(
 
 /// A process that writes all its output to a log, and is killed on drop.
 #[derive(Debug)]
-pub(crate) struct SupervisedProcess {
-    pub(crate) child: Child,
-    pub(crate) started: Instant,
+pub struct SupervisedProcess {
+    /// The running process.
+    pub child: Child,
+    /// When the process was started.
+    pub started: Instant,
 }
 
 impl SupervisedProcess {
-    pub(crate) fn spawn(command: &mut Command, log: File) -> io::Result<Self> {
+    /// Starts `command` with its output in `log`.
+    pub fn spawn(command: &mut Command, log: File) -> io::Result<Self> {
         Ok(Self { started: Instant::now(), child: command.stdout(log.try_clone()?).stderr(log).spawn()? })
     }
 }
@@ -84,6 +87,6 @@ impl Drop for SupervisedProcess {
 }
 
 /// Returns the last non-blank line of a process's output.
-pub(crate) fn last_output_line(said: &str) -> &str {
+pub fn last_output_line(said: &str) -> &str {
     said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no output)")
 }

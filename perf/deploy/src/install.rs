@@ -11,11 +11,11 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, anyhow, ensure};
 use aws_lc_rs::digest;
+use text::shell::{quoted, quoted_path};
+use text::{terminal, units, version};
 
-use crate::report::{identity, terminal, units};
 use crate::ssh::HostOptions;
 use crate::ssh::remote_shell::{CommandFailed, RemoteShell};
-use crate::ssh::shell::{quoted, quoted_path};
 
 const EXECUTABLE: &str = "ringlog";
 
@@ -136,9 +136,9 @@ pub(super) fn install(
         anyhow!("cannot run ringlog ({output}); {}", start_advice(&output, options.remote_binary.is_none()))
     })?;
     ensure!(
-        version.ends_with(&format!("ringlog {}", identity::build())),
+        version.ends_with(&format!("ringlog {}", version::build())),
         "{binary} is {version} instead of ringlog {}; install the same build or drop --remote-binary",
-        identity::build()
+        version::build()
     );
     packages.iter().try_for_each(|package| copy(&mut shell, host, package, &dir))?;
     Ok(Installation { dir, ssh_address })

@@ -17,33 +17,48 @@
 //! | `probes` | Checks of a host's memory, programs and ports |
 //! | `health`, `space` | A broker host's IOPS and `doctor` warnings, and the disk space that it needs |
 //! | [`disk_idle`] | Waits for an idle disk between runs |
+//! | [`ssh`] | Runs commands on other hosts through the OpenSSH client |
+//! | [`process`], `binary` | Signals and waits for child processes, and identifies a Ringlog binary |
+//! | [`scratch`], [`certificate`] | Temporary data directories and certificates |
+//! | [`topology`] | The physical core and NUMA node of each CPU |
 //!
 //! Invariants:
 //! - An agent kills its broker and deletes the data on a signal, and when its connection closes or falls silent.
 //! - A broker dies with its agent, even after SIGKILL. The next deployment then deletes the data.
 //! - An agent stops its broker when the disk is nearly full.
 
+#[cfg(not(test))]
+#[macro_use]
+extern crate text;
+
 mod agent;
+mod binary;
+pub mod certificate;
 mod cluster;
 mod connection;
 mod definition;
 mod deployment;
 pub mod disk_idle;
-pub(crate) mod health;
+pub mod health;
 mod install;
 mod launch;
 mod package;
 mod placeholders;
 mod preflight;
 mod probes;
+pub mod process;
 mod process_group;
 mod protocol;
+pub mod scratch;
 mod space;
+pub mod ssh;
 mod supervisor;
+pub mod topology;
 
-pub(crate) use agent::run_agent;
-pub(crate) use cluster::RunningCluster;
-pub(crate) use definition::{BrokerDefinition, Mode};
-pub(crate) use deployment::{Deployment, free_ports};
-pub(crate) use launch::ClusterSpec;
-pub(crate) use package::BrokerPackage;
+pub use agent::run_agent;
+pub use binary::version_of;
+pub use cluster::RunningCluster;
+pub use definition::{BrokerDefinition, Mode};
+pub use deployment::{Deployment, free_ports};
+pub use launch::ClusterSpec;
+pub use package::BrokerPackage;

@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
+use text::quantity::DurationArg;
 
 use super::args::HostOptions;
 use super::channel::{Liveness, MessageReader};
 use super::process::SshProcess;
-use crate::quantity::DurationArg;
 
 /// How often the stop flag and the timeout are checked.
 const POLL: Duration = Duration::from_millis(100);

@@ -9,11 +9,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::default_dirs;
+use text::default_dirs;
 
 /// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.
-pub(crate) const MARGIN_BYTES: u64 = 2 << 30;
+pub const MARGIN_BYTES: u64 = 2 << 30;
 
 const MARKER: &str = ".ringlog-scratch";
 
@@ -22,14 +21,14 @@ const BROKER_LOCK: &str = "lock";
 
 /// A new directory that is deleted on drop.
 #[derive(Debug)]
-pub(crate) struct ScratchDir {
+pub struct ScratchDir {
     path: PathBuf,
     _marker: File,
 }
 
 impl ScratchDir {
     /// Creates a directory in `parent`, named after `role` and this process. An existing directory is never reused.
-    pub(crate) fn new(parent: &Path, role: &str) -> io::Result<ScratchDir> {
+    pub fn new(parent: &Path, role: &str) -> io::Result<ScratchDir> {
         let path = default_dirs::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
         // Lock the marker file before renaming it into place, or a concurrent cleanup would treat the directory as
         // abandoned.
@@ -38,7 +37,8 @@ impl ScratchDir {
         Ok(ScratchDir { _marker: marker.persist(path.join(MARKER))?, path })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// The directory's path.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 }
@@ -52,7 +52,7 @@ impl Drop for ScratchDir {
 
 /// Deletes the scratch directories in `parent` whose benchmark process has died, after killing any brokers that still
 /// run in them. Returns the number of such directories.
-pub(crate) fn remove_abandoned(parent: &Path) -> usize {
+pub fn remove_abandoned(parent: &Path) -> usize {
     let entries = read_dir(parent).into_iter().flatten().flatten();
     let abandoned: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|dir| is_abandoned(dir)).collect();
     for dir in &abandoned {

@@ -9,14 +9,15 @@ use load::cpus::{listed, usable_cpus};
 const CPU_DIR: &str = "/sys/devices/system/cpu";
 
 /// In front of a value of `server.cores`, this leaves the number of shards to the broker.
-pub(crate) const AUTO_PREFIX: &str = "auto:";
+pub const AUTO_PREFIX: &str = "auto:";
 
 /// The physical core of each CPU. A core is identified by its lowest CPU number.
 #[derive(Debug, Default)]
-pub(crate) struct CpuTopology(pub(crate) BTreeMap<usize, usize>);
+pub struct CpuTopology(pub BTreeMap<usize, usize>);
 
 impl CpuTopology {
-    pub(crate) fn read() -> CpuTopology {
+    /// Reads the topology of the online CPUs from sysfs.
+    pub fn read() -> CpuTopology {
         let list = |file: &str| listed(&fs::read_to_string(format!("{CPU_DIR}/{file}")).unwrap_or_default());
         let entry = |cpu: u32| {
             let core = list(&format!("cpu{cpu}/topology/thread_siblings_list")).into_iter().min()?;
@@ -26,19 +27,19 @@ impl CpuTopology {
     }
 
     /// Returns the physical core of `cpu`. A CPU with unknown siblings counts as a core of its own.
-    pub(crate) fn core(&self, cpu: usize) -> usize {
+    pub fn core(&self, cpu: usize) -> usize {
         self.0.get(&cpu).copied().unwrap_or(cpu)
     }
 
     /// Counts the CPUs in `others` that are on the physical core of `cpu`.
-    pub(crate) fn sharing(&self, cpu: usize, others: &[usize]) -> usize {
+    pub fn sharing(&self, cpu: usize, others: &[usize]) -> usize {
         let core = self.core(cpu);
         others.iter().filter(|other| self.core(**other) == core).count()
     }
 
     /// Divides a CPU list among `brokers` brokers, in whole physical cores if there are enough. Any other value, such
     /// as `all`, is left for each broker to interpret.
-    pub(crate) fn divide(&self, list: &str, brokers: usize) -> Vec<String> {
+    pub fn divide(&self, list: &str, brokers: usize) -> Vec<String> {
         if let Some(list) = list.strip_prefix(AUTO_PREFIX) {
             return self.divide(list, brokers).iter().map(|part| format!("{AUTO_PREFIX}{part}")).collect();
         }
@@ -62,17 +63,17 @@ impl CpuTopology {
 
 /// Returns the `server.cores` for CPUs that the benchmark picked. Unlike a user's list, they must not fix the number of
 /// shards.
-pub(crate) fn picked_cores(list: &str) -> String {
+pub fn picked_cores(list: &str) -> String {
     format!("{AUTO_PREFIX}{list}")
 }
 
 /// Parses a CPU list such as `0,2-3` or `auto:0,2-3`.
-pub(crate) fn parse_cpus(list: &str) -> Vec<usize> {
+pub fn parse_cpus(list: &str) -> Vec<usize> {
     listed(list.trim_start_matches(AUTO_PREFIX)).into_iter().map(|cpu| cpu as usize).collect()
 }
 
 /// Returns a usable CPU that is not in `taken`, on another physical core if possible.
-pub(crate) fn separate_cpu(taken: &[usize]) -> Option<usize> {
+pub fn separate_cpu(taken: &[usize]) -> Option<usize> {
     let topology = CpuTopology::read();
     usable_cpus()
         .into_iter()
@@ -81,7 +82,7 @@ pub(crate) fn separate_cpu(taken: &[usize]) -> Option<usize> {
 }
 
 /// Returns the NUMA node of `cpu`, if the kernel reports one.
-pub(crate) fn numa_node(cpu: usize) -> Option<usize> {
+pub fn numa_node(cpu: usize) -> Option<usize> {
     let mut entries = fs::read_dir(format!("{CPU_DIR}/cpu{cpu}")).ok()?.flatten();
     entries.find_map(|entry| entry.file_name().to_str()?.strip_prefix("node")?.parse().ok())
 }

@@ -1,6 +1,7 @@
 //! The disk space that a temporary broker needs.
 
-use crate::report::units;
+use text::units;
+
 use crate::scratch::MARGIN_BYTES;
 use crate::topology::AUTO_PREFIX;
 

@@ -6,15 +6,17 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use text::exit::{self, PreconditionError};
+use text::shell::quoted_path;
+
 use super::args::HostOptions;
 use super::channel::LOGIN_END;
-use super::shell::{login_command, quoted_path};
-use crate::exit::{self, PreconditionError};
+use super::shell::login_command;
 use crate::process;
 
 /// With OpenSSH's default `MaxStartups`, a jump host starts to drop connections at ten pending logins. This leaves room for
 /// its other users.
-pub(crate) const PENDING_LOGINS_MAX: usize = 8;
+pub const PENDING_LOGINS_MAX: usize = 8;
 
 /// How long `ssh` may take to exit after closing its output.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
@@ -24,7 +26,7 @@ const STDERR_BYTES: usize = 1_024;
 
 /// A running `ssh` process. Dropping it kills the process, which closes the remote command's input.
 #[derive(Debug)]
-pub(crate) struct SshProcess {
+pub struct SshProcess {
     child: Child,
     stderr: Receiver<String>,
 }
@@ -32,7 +34,7 @@ pub(crate) struct SshProcess {
 impl SshProcess {
     /// Runs `ringlog bench SUBCOMMAND` on `host`. The output starts with the version, which every release can print; read
     /// it with [`super::channel::MessageReader::version`].
-    pub(crate) fn spawn_ringlog(
+    pub fn spawn_ringlog(
         options: &HostOptions,
         host: &str,
         binary: &str,
@@ -44,7 +46,7 @@ impl SshProcess {
     }
 
     /// Runs a POSIX shell script on `host`. Text from login scripts may precede its output.
-    pub(crate) fn spawn(
+    pub fn spawn(
         options: &HostOptions,
         host: &str,
         script: &str,
@@ -75,13 +77,13 @@ impl SshProcess {
     }
 
     /// Returns the exit code and the end of standard error, after `ssh` has closed its output.
-    pub(crate) fn finish(&mut self) -> (Option<i32>, String) {
+    pub fn finish(&mut self) -> (Option<i32>, String) {
         let status = process::end_within(&mut self.child, EXIT_WAIT).ok().flatten();
         (status.and_then(|status| status.code()), self.stderr.recv_timeout(EXIT_WAIT).unwrap_or_default())
     }
 
     /// Returns an exit code and a message that explain why `ssh` closed its output.
-    pub(crate) fn diagnose(&mut self) -> (u8, String) {
+    pub fn diagnose(&mut self) -> (u8, String) {
         let (code, stderr) = self.finish();
         let detail = if stderr.is_empty() { stderr } else { format!(" ({stderr})") };
         match code {
@@ -93,7 +95,8 @@ impl SshProcess {
         }
     }
 
-    pub(crate) fn kill(&mut self) {
+    /// Kills `ssh` and waits for it.
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

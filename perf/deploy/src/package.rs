@@ -5,23 +5,24 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
+use text::exit::PreconditionError;
 
 use super::definition::{BrokerDefinition, DownloadSpec};
 use super::placeholders::Placeholders;
 use super::probes::find_program;
-use crate::exit::PreconditionError;
 
 /// A broker definition and its downloaded files.
 #[derive(Debug, Clone)]
-pub(crate) struct BrokerPackage {
-    pub(crate) definition: BrokerDefinition,
+pub struct BrokerPackage {
+    /// How to start the broker.
+    pub definition: BrokerDefinition,
     /// The directory of the files on the coordinator.
-    pub(crate) home: PathBuf,
+    pub home: PathBuf,
 }
 
 impl BrokerPackage {
     /// Downloads the broker to a directory in `cache_dir`, unless it is already there.
-    pub(crate) fn fetch(definition: BrokerDefinition, cache_dir: &Path) -> anyhow::Result<BrokerPackage> {
+    pub fn fetch(definition: BrokerDefinition, cache_dir: &Path) -> anyhow::Result<BrokerPackage> {
         let installed = definition.installed_program();
         let variant = if installed.is_some() { "path" } else { &definition.version };
         let home = std::path::absolute(cache_dir.join(format!("{}-{variant}", definition.name)))?;
@@ -35,7 +36,7 @@ impl BrokerPackage {
     }
 
     /// Whether the brokers' hosts need a copy of `home`.
-    pub(crate) fn has_files(&self) -> bool {
+    pub fn has_files(&self) -> bool {
         self.definition.fetch.is_some()
     }
 }

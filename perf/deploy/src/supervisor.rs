@@ -11,13 +11,13 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_setaffinity};
+use text::exit::PreconditionError;
+use text::units;
 
 use super::process_group::ProcessGroup;
 use super::protocol::{BrokerLaunch, StartedBroker};
 use super::{disk_idle, probes};
-use crate::exit::PreconditionError;
 use crate::process::{SupervisedProcess, end_within};
-use crate::report::units;
 use crate::scratch::{ScratchDir, remove_abandoned};
 
 const SUBDIRECTORIES: [&str; 2] = ["run", "data"];

@@ -6,7 +6,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use report::run::data::MachineFingerprint;
 use serde::de::DeserializeOwned;
+use text::exit::{PreconditionError, UsageError};
 
 use super::cluster::RunningCluster;
 use super::connection::{AgentConnection, LOCAL_HOST};
@@ -19,8 +21,6 @@ use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
 use super::space;
 use crate::certificate::Certificate;
-use crate::exit::{PreconditionError, UsageError};
-use crate::report::data::MachineFingerprint;
 use crate::ssh::{HostOptions, PORTS_PER_BROKER};
 use crate::topology::CpuTopology;
 
@@ -28,7 +28,7 @@ const LOOPBACK: &str = "127.0.0.1";
 
 /// Hosts that are ready to run brokers.
 #[derive(Debug)]
-pub(crate) struct Deployment {
+pub struct Deployment {
     /// `None` on this machine.
     ssh: Option<(HostOptions, PreparedHosts)>,
     /// One for each broker host.
@@ -53,7 +53,7 @@ impl DataDisk {
 
 impl Deployment {
     /// Prepares to run brokers on this machine, with their data in `data`.
-    pub(crate) fn local(data: &Path) -> anyhow::Result<Deployment> {
+    pub fn local(data: &Path) -> anyhow::Result<Deployment> {
         let dir = std::path::absolute(data)?;
         ensure!(dir.to_str().is_some(), UsageError::new(format!("the path {} is not UTF-8", dir.display())));
         let disk = DataDisk::open(AgentConnection::local()?, dir, &AtomicBool::new(false))?;
@@ -61,7 +61,7 @@ impl Deployment {
     }
 
     /// Checks all hosts, and copies this binary and `packages` to those that lack them.
-    pub(crate) fn over_ssh(
+    pub fn over_ssh(
         options: &HostOptions,
         packages: &[&BrokerPackage],
         bytes_per_host: u64,
@@ -78,12 +78,12 @@ impl Deployment {
     }
 
     /// Returns the number of broker hosts, or `None` on this machine, which runs any number of brokers.
-    pub(crate) fn broker_count(&self) -> Option<usize> {
+    pub fn broker_count(&self) -> Option<usize> {
         self.ssh.as_ref().map(|(_, hosts)| hosts.brokers.len())
     }
 
     /// Returns the name, fingerprint and health of each broker host.
-    pub(crate) fn machines(&self) -> Vec<(String, MachineFingerprint, HostHealth)> {
+    pub fn machines(&self) -> Vec<(String, MachineFingerprint, HostHealth)> {
         let Some((_, hosts)) = &self.ssh else {
             return vec![(LOCAL_HOST.to_owned(), self.disks[0].facts.machine.clone(), HostHealth::default())];
         };
@@ -95,23 +95,18 @@ impl Deployment {
     }
 
     /// Returns the value of `--remote-binary` for the client hosts.
-    pub(crate) fn worker_binary(&self) -> Option<String> {
+    pub fn worker_binary(&self) -> Option<String> {
         self.ssh.as_ref().map(|(_, hosts)| hosts.worker_binary.clone())
     }
 
     /// Generates a certificate for the brokers' addresses.
-    pub(crate) fn certificate(&self) -> anyhow::Result<Certificate> {
+    pub fn certificate(&self) -> anyhow::Result<Certificate> {
         let Some((_, hosts)) = &self.ssh else { return Certificate::new() };
         Certificate::for_hosts(hosts.brokers.iter().map(|host| host.address.clone()).collect())
     }
 
     /// Checks that `nodes` brokers of `package` can be started with `settings`, without starting them.
-    pub(crate) fn check(
-        &self,
-        package: &BrokerPackage,
-        nodes: usize,
-        settings: &[String],
-    ) -> anyhow::Result<()> {
+    pub fn check(&self, package: &BrokerPackage, nodes: usize, settings: &[String]) -> anyhow::Result<()> {
         let definition = &package.definition;
         definition.check(nodes, !settings.is_empty(), self.ssh.is_some())?;
         ClusterSpec::check_settings(settings)?;
@@ -133,7 +128,7 @@ impl Deployment {
 
     /// Checks that each SSH host has space for `stored` bytes of records, and for the journals of a Ringlog broker that
     /// receives `written` bytes in total.
-    pub(crate) fn check_space(
+    pub fn check_space(
         &self,
         package: &BrokerPackage,
         settings: &[String],
@@ -151,7 +146,7 @@ impl Deployment {
     }
 
     /// Starts a cluster, on the first `spec.nodes` hosts, and waits until every broker lists all brokers.
-    pub(crate) fn start(
+    pub fn start(
         &self,
         package: &BrokerPackage,
         spec: &ClusterSpec,
@@ -178,7 +173,7 @@ impl Deployment {
     }
 
     /// Waits up to `max` until deleted data has freed its space and the disks are idle. Returns the worst result.
-    pub(crate) fn await_idle_disks(
+    pub fn await_idle_disks(
         &self,
         dirty_max: u64,
         max: Duration,
@@ -243,7 +238,8 @@ impl Deployment {
     }
 }
 
-pub(crate) fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
+/// Returns `count` different TCP ports that are free on loopback.
+pub fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
     // Keep all listeners open until every port is known, so that no port is chosen twice.
     let held: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind((LOOPBACK, 0))).collect::<Result<_, _>>()?;

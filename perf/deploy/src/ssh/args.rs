@@ -3,20 +3,23 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::host::{BrokerHost, MonitoredHost, destination};
-use crate::quantity::DurationArg;
+use text::quantity::DurationArg;
 
-pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+use super::host::{BrokerHost, MonitoredHost, destination};
+
+/// The default of `--ssh-timeout`.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
 /// The shortest `--ssh-timeout`. Several heartbeats must fit into it.
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// A temporary broker may listen on this many consecutive ports.
-pub(crate) const PORTS_PER_BROKER: u16 = 4;
+pub const PORTS_PER_BROKER: u16 = 4;
 
 const FIRST_PORT_DEFAULT: u16 = 19_092;
 const FIRST_PORT_MAX: u16 = u16::MAX - PORTS_PER_BROKER;
-pub(crate) const REMOTE_DIR_DEFAULT: &str = "~/.cache/ringlog-bench";
+/// The default of `--remote-dir`.
+pub const REMOTE_DIR_DEFAULT: &str = "~/.cache/ringlog-bench";
 const HEADING: &str = "SSH hosts";
 
 /// The hosts of a benchmark.
@@ -50,19 +53,26 @@ pub struct HostArgs {
 
 /// [`HostArgs`] with the defaults filled in.
 #[derive(Clone, Debug)]
-pub(crate) struct HostOptions {
-    pub(crate) broker_hosts: Vec<BrokerHost>,
-    pub(crate) client_hosts: Vec<String>,
-    pub(crate) ssh_config: Option<PathBuf>,
-    pub(crate) timeout: Duration,
+pub struct HostOptions {
+    /// The hosts that each run one broker.
+    pub broker_hosts: Vec<BrokerHost>,
+    /// The hosts that generate the load.
+    pub client_hosts: Vec<String>,
+    /// The OpenSSH configuration file.
+    pub ssh_config: Option<PathBuf>,
+    /// The longest silence of a working connection.
+    pub timeout: Duration,
     /// An absolute path, or one that starts with `~/`.
-    pub(crate) remote_dir: String,
-    pub(crate) remote_binary: Option<String>,
-    pub(crate) first_port: u16,
+    pub remote_dir: String,
+    /// The `ringlog` executable on the hosts.
+    pub remote_binary: Option<String>,
+    /// The first port of each broker.
+    pub first_port: u16,
 }
 
 impl HostArgs {
-    pub(crate) fn options(&self) -> HostOptions {
+    /// Fills in the defaults.
+    pub fn options(&self) -> HostOptions {
         HostOptions {
             broker_hosts: self.broker_hosts.clone(),
             client_hosts: self.hosts.clone(),
@@ -75,7 +85,7 @@ impl HostArgs {
     }
 
     /// The unquoted arguments that select the same hosts again.
-    pub(crate) fn flags(&self) -> Vec<String> {
+    pub fn flags(&self) -> Vec<String> {
         let flags = [
             ("--broker-hosts", list(&self.broker_hosts)),
             ("--hosts", list(&self.hosts)),
@@ -89,11 +99,7 @@ impl HostArgs {
     }
 
     /// The arguments for a `ringlog bench --brokers` against brokers that are already running on `monitored`.
-    pub(crate) fn child_flags(
-        &self,
-        worker_binary: Option<String>,
-        monitored: &[MonitoredHost],
-    ) -> Vec<String> {
+    pub fn child_flags(&self, worker_binary: Option<String>, monitored: &[MonitoredHost]) -> Vec<String> {
         if self.hosts.is_empty() && monitored.is_empty() {
             return Vec::new();
         }

@@ -8,6 +8,10 @@ use std::thread;
 
 use anyhow::{anyhow, bail, ensure};
 use client::host_port;
+use report::run::data::MachineFingerprint;
+use text::exit::{PreconditionError, sentence};
+use text::stop::check_interrupt;
+use text::{terminal, units};
 
 use super::connection::AgentConnection;
 use super::health::HostHealth;
@@ -15,11 +19,7 @@ use super::install::{self, Bundle, UnwritableDir};
 use super::package::BrokerPackage;
 use super::protocol::{AgentRequest, HostFacts};
 use super::{probes, space};
-use crate::exit::{PreconditionError, sentence};
-use crate::report::data::MachineFingerprint;
-use crate::report::{terminal, units};
 use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT};
-use crate::stop::check_interrupt;
 
 /// The ports that each kind of host connects to, as offsets from `--broker-port`: 0 is the plaintext listener, 1 the
 /// controller or inter-broker listener, 2 the TLS listener and 3 the admin endpoint.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub use crate::report::health::DiskIdleWait;
+pub use report::host::health::DiskIdleWait;
 use rustix::fs::statvfs;
 
 /// Polling interval for disk activity and dirty memory.
@@ -25,7 +25,7 @@ const SECTOR_BYTES: u64 = 512;
 
 /// Monitors a disk's free space and write activity.
 #[derive(Debug)]
-pub(crate) struct DiskIdleMonitor {
+pub struct DiskIdleMonitor {
     dir: PathBuf,
     /// Path of the whole disk's `stat` file, if it has one.
     stat: Option<PathBuf>,
@@ -37,8 +37,8 @@ pub(crate) struct DiskIdleMonitor {
 
 impl DiskIdleMonitor {
     /// Starts monitoring the disk that holds `dir`.
-    pub(crate) fn new(dir: &Path, dirty_max: u64, max: Duration) -> DiskIdleMonitor {
-        let stat = crate::report::machine::block_dir(dir).map(|block| block.join("stat"));
+    pub fn new(dir: &Path, dirty_max: u64, max: Duration) -> DiskIdleMonitor {
+        let stat = report::host::machine::block_dir(dir).map(|block| block.join("stat"));
         DiskIdleMonitor { dir: dir.to_path_buf(), stat, free_before: free(dir), dirty_max, max }
     }
 
@@ -51,7 +51,7 @@ impl DiskIdleMonitor {
     }
 
     /// Waits until deleted files have freed their space, or until the timeout. Returns the time waited.
-    pub(crate) fn await_space(&self) -> Duration {
+    pub fn await_space(&self) -> Duration {
         let began = Instant::now();
         while !self.has_space(self.free()) && began.elapsed() < self.max {
             std::thread::sleep(LOOK_SPACE);
@@ -64,7 +64,7 @@ impl DiskIdleMonitor {
     }
 
     /// Syncs all file systems and waits for an idle disk. The time already `waited` counts towards the timeout.
-    pub(crate) fn wait(&mut self, waited: Duration) -> DiskIdleWait {
+    pub fn wait(&mut self, waited: Duration) -> DiskIdleWait {
         let began = Instant::now();
         let waited = || waited + began.elapsed();
         rustix::fs::sync();

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use anyhow::Context;
+pub use report::host::health::{HostHealth, warnings_of};
+use report::host::machine;
 use rustix::fs::{OFlags, fcntl_setfl};
 use serde::Deserialize;
 
 use crate::process::last_output_line;
-pub(crate) use crate::report::health::{HostHealth, warnings_of};
-use crate::report::machine;
 
 const BLOCK_BYTES: usize = 4 << 10;
 

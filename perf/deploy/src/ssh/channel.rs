@@ -23,7 +23,7 @@ pub(super) const LOGIN_END: &str = "ringlog-login-end";
 
 /// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue needs no size
 /// limit, because both ends close a silent connection after a timeout.
-pub(crate) fn spawn_writer<T: Serialize + Send + 'static>(
+pub fn spawn_writer<T: Serialize + Send + 'static>(
     mut output: impl Write + Send + 'static,
 ) -> io::Result<Sender<T>> {
     let (sender, queue) = channel();
@@ -44,10 +44,17 @@ pub(crate) fn spawn_writer<T: Serialize + Send + 'static>(
 /// The time at which the peer last sent a byte. Bytes are tracked instead of messages, because a large message can
 /// take long to arrive.
 #[derive(Clone, Debug)]
-pub(crate) struct Liveness(Arc<AtomicU64>);
+pub struct Liveness(Arc<AtomicU64>);
+
+impl Default for Liveness {
+    fn default() -> Liveness {
+        Liveness::new()
+    }
+}
 
 impl Liveness {
-    pub(crate) fn new() -> Liveness {
+    /// Starts the first silence now.
+    pub fn new() -> Liveness {
         Liveness(Arc::new(AtomicU64::new(now_ns())))
     }
 
@@ -56,7 +63,8 @@ impl Liveness {
         TrackedInput(input, self.clone())
     }
 
-    pub(crate) fn silence(&self) -> Duration {
+    /// The time since the last read.
+    pub fn silence(&self) -> Duration {
         Duration::from_nanos(now_ns().saturating_sub(self.0.load(Ordering::Relaxed)))
     }
 }
@@ -72,15 +80,16 @@ impl<R: Read> Read for TrackedInput<R> {
 }
 
 /// The receiving end of a connection.
-pub(crate) struct MessageReader<R>(BufReader<TrackedInput<R>>);
+pub struct MessageReader<R>(BufReader<TrackedInput<R>>);
 
 impl<R: Read> MessageReader<R> {
-    pub(crate) fn new(input: R, liveness: &Liveness) -> MessageReader<R> {
+    /// Reads messages from `input`, and reports each read to `liveness`.
+    pub fn new(input: R, liveness: &Liveness) -> MessageReader<R> {
         MessageReader(BufReader::new(liveness.track(input)))
     }
 
     /// The next complete line, or `None` once the connection is closed.
-    pub(crate) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         if (&mut self.0).take(MESSAGE_BYTES_MAX).read_until(b'\n', &mut line)? as u64 == MESSAGE_BYTES_MAX {
             return Err(io::Error::other(format!("a message exceeds {MESSAGE_BYTES_MAX} bytes")));
@@ -90,7 +99,7 @@ impl<R: Read> MessageReader<R> {
 
     /// Skips to the output of `ringlog --version` and returns the version, or `None` once the connection is closed. A
     /// wrapper script may print text before it, even on the same line.
-    pub(crate) fn version(&mut self) -> io::Result<Option<String>> {
+    pub fn version(&mut self) -> io::Result<Option<String>> {
         while self.line()?.is_some_and(|line| !line.ends_with(LOGIN_END.as_bytes())) {}
         while let Some(line) = self.line()? {
             if let Some((_, version)) = String::from_utf8_lossy(&line).rsplit_once("ringlog ")
@@ -103,7 +112,7 @@ impl<R: Read> MessageReader<R> {
     }
 
     /// The next message, or `None` once the connection is closed.
-    pub(crate) fn message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
+    pub fn message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         while let Some(line) = self.line()? {
             if !line.is_empty() {
                 return Ok(Some(serde_json::from_slice(&line)?));

@@ -9,12 +9,12 @@ use std::{io, thread};
 
 use anyhow::Context;
 use serde::Serialize;
+use text::exit;
 
 use super::disk_idle::DiskIdleMonitor;
 use super::protocol::{AgentMessage, AgentRequest};
 use super::supervisor::SupervisedBroker;
 use super::{health, probes};
-use crate::exit;
 use crate::ssh::TIMEOUT_DEFAULT;
 use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 
@@ -30,8 +30,8 @@ struct Agent {
 }
 
 /// Serves requests until the coordinator is lost or a signal arrives. Returns the exit code.
-pub(crate) fn run_agent() -> anyhow::Result<u8> {
-    let stop = crate::stop::on_signal_or_hangup()?;
+pub fn run_agent() -> anyhow::Result<u8> {
+    let stop = text::stop::on_signal_or_hangup()?;
     let (liveness, (received, requests)) = (Liveness::new(), channel());
     let mut reader = MessageReader::new(io::stdin(), &liveness);
     thread::Builder::new().name("agent-read".to_owned()).spawn(move || {
@@ -141,5 +141,5 @@ fn response(value: impl Serialize) -> AgentMessage {
 }
 
 fn failure(error: &anyhow::Error) -> AgentMessage {
-    AgentMessage::Failed { code: exit::code(error), message: exit::sentence(error) }
+    AgentMessage::Failed { code: client::exit::code(error), message: exit::sentence(error) }
 }

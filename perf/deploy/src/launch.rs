@@ -7,11 +7,11 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use client::host_port;
 use client::security::secrets;
+use text::exit::UsageError;
 
 use super::definition::{BrokerDefinition, StartSpec};
 use super::protocol::BrokerLaunch;
 use crate::certificate::Certificate;
-use crate::exit::UsageError;
 
 /// Indexes into a broker's ports.
 pub(super) const CLIENT_PORT: usize = 0;
@@ -43,21 +43,22 @@ const RESERVED_SETTINGS: [&str; 11] = [
 
 /// The size and settings of a temporary cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct ClusterSpec {
-    pub(crate) nodes: usize,
+pub struct ClusterSpec {
+    /// The number of brokers.
+    pub nodes: usize,
     /// The CPUs to divide among local brokers, or to use on each SSH host. `None` uses all CPUs.
-    pub(crate) cores: Option<String>,
+    pub cores: Option<String>,
     /// Broker settings as `NAME=VALUE`.
-    pub(crate) settings: Vec<String>,
+    pub settings: Vec<String>,
     /// Adds a TLS listener, if the broker supports one.
-    pub(crate) certificate: Option<Arc<Certificate>>,
+    pub certificate: Option<Arc<Certificate>>,
     /// The brokers' output is appended to `PREFIX.log`, or to `PREFIX-ID.log` in a cluster.
-    pub(crate) log_prefix: PathBuf,
+    pub log_prefix: PathBuf,
 }
 
 impl ClusterSpec {
     /// Checks that a temporary cluster can take these settings.
-    pub(crate) fn check_settings(settings: &[String]) -> anyhow::Result<()> {
+    pub fn check_settings(settings: &[String]) -> anyhow::Result<()> {
         for setting in settings {
             let (name, _) = setting.split_once('=').ok_or_else(|| {
                 UsageError::new(format!("expected a setting as NAME=VALUE, not {setting:?}"))
@@ -226,7 +227,7 @@ mod tests {
     const PASSWORD: &str = "hunter2 {node}=\\ #é😀\nlog.dirs=/srv";
 
     fn definition(name: &str) -> BrokerDefinition {
-        BrokerDefinition::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("peers"), name).unwrap()
+        BrokerDefinition::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers"), name).unwrap()
     }
 
     fn spec(nodes: usize, settings: Vec<String>) -> ClusterSpec {

@@ -8,13 +8,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
+use report::host::machine;
 use rustix::fs::{Access, access};
+use text::exit::PreconditionError;
 
 use super::disk_idle;
 use super::protocol::HostFacts;
-use crate::exit::PreconditionError;
 use crate::process::last_output_line;
-use crate::report::machine;
 use crate::scratch;
 
 /// Long enough for two retransmissions of a SYN.

@@ -1,7 +1,5 @@
 //! Builds shell commands in which the user's text stays text.
 
-pub(crate) use text::shell::{quoted, quoted_path}; // ALIAS
-
 /// Returns a command that makes any login shell run `script` in `sh`.
 ///
 /// Even within single quotes, csh interprets `!` and newlines, and fish interprets `\\`. Such characters therefore
@@ -20,6 +18,8 @@ pub(super) fn login_command(script: &str) -> String {
 #[cfg(test)]
 mod tests {
     use std::process::Command;
+
+    use text::shell::quoted_path;
 
     use super::*;
 
