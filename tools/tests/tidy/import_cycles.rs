@@ -1,4 +1,4 @@
-//! Finds import cycles between the files of each crate of the broker.
+//! Finds import cycles between the files of a crate.
 //!
 //! Paths are resolved as the compiler resolves them: through `self`, `super`, `crate` and re-exports.
 
@@ -7,13 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::source::Source;
 
 /// The source folders that must have no import cycles.
-const ACYCLIC_CRATES: &[&str] = &[
+pub(crate) const ACYCLIC_CRATES: &[&str] = &[
     "engine/base/src/",
     "engine/metadata/src/",
     "engine/storage/src/",
     "engine/coordinator/src/",
     "engine/cluster/src/",
     "engine/src/",
+    "tools/text/src/",
+    "perf/report/src/",
+    "perf/render/src/",
+    "perf/deploy/src/",
 ];
 
 /// The longest chain of re-exports that is followed.

@@ -56,6 +56,10 @@ fn the_repository_is_tidy() {
     assert!(rust > 20, "the directory walk returned only {rust} Rust files");
     assert!(sources.iter().any(|s| s.path == guarantees::PAGE), "the guarantees page is missing");
     assert!(sources.iter().any(|s| s.path == manifests::CARGO_CONFIG), "Cargo's configuration is missing");
+    for folder in import_cycles::ACYCLIC_CRATES {
+        assert!(root.join(folder).is_dir(), "{folder} has moved, so its import cycles are not checked");
+    }
+
     let mut violations = check(&sources);
     violations.extend(links::check(&sources, |path| root.join(path).exists()));
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
@@ -127,6 +131,24 @@ fn import_cycles_are_rejected() {
         cycles_in(&[mod_rs, (a, "use super::b::B;"), (b, "use crate::base::A;\n// use super::a::A;")]),
         [""; 0]
     );
+}
+
+#[test]
+fn import_cycles_in_the_crates_of_the_benchmark_are_rejected() {
+    for folder in ["tools/text", "perf/report", "perf/render", "perf/deploy"] {
+        let a = format!("{folder}/src/a.rs");
+        let b = format!("{folder}/src/b.rs");
+        let sources = [Source::new(&a, "use crate::b::B;"), Source::new(&b, "use super::a::A;")];
+        assert_eq!(import_cycles::check(&sources), [format!("import cycle: {a}, {b}")]);
+    }
+}
+
+#[test]
+fn the_administrative_commands_may_not_depend_on_the_benchmark() {
+    let commands = "tools/commands/Cargo.toml";
+    assert_rejected(commands, "[dependencies]\nperf.workspace = true\n", "may not depend on `perf`");
+    assert_rejected(commands, "[dev-dependencies]\nreport.workspace = true\n", "may not depend on `report`");
+    assert_accepted(commands, "[dependencies]\nclient.workspace = true\ntext.workspace = true\n");
 }
 
 #[test]

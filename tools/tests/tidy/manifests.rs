@@ -11,7 +11,24 @@ const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
     ),
     // The load generator talks to brokers only through the Kafka protocol, and must build without Ringlog's broker
     // crates.
-    (&["perf/client", "perf/load", "perf"], &["storage", "engine", "sim-machine", "sim", "server"]),
+    (
+        &[
+            "tools/text",
+            "perf/client",
+            "perf/load",
+            "perf/report",
+            "perf/render",
+            "perf/deploy",
+            "perf/observe",
+            "perf",
+        ],
+        &["storage", "engine", "sim-machine", "sim", "server"],
+    ),
+    // The administrative commands compile beside the benchmark.
+    (&["tools/commands"], &["perf", "report", "render", "deploy", "observe"]),
+    // Rendering needs only saved results, and compiles beside deployment and observation.
+    (&["perf/deploy", "perf/observe"], &["render"]),
+    (&["perf/render"], &["deploy", "observe"]),
     // These crates must perform all I/O through the traits of `base::io`, or the simulator could not replace that
     // I/O.
     (
