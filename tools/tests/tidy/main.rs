@@ -121,12 +121,21 @@ fn import_cycles_are_rejected() {
     };
     let (a, b) = ("engine/storage/src/log/a.rs", "engine/storage/src/log/b.rs");
     let mod_rs = ("engine/storage/src/log/mod.rs", "//! x\nmod a;\nmod b;\npub use a::A;\n");
-    for import_of_a in
-        ["use super::a::A;", "use super::A;", "use crate::log::{\n    C, A,\n};", "fn f() { super::a::g() }"]
-    {
+    for import_of_a in [
+        "use super::a::A;",
+        "use super::A;",
+        "use crate::log::{\n    C, A,\n};",
+        "fn f() { super::a::g() }",
+        "use crate::log;\nfn f() { log::A::new() }",
+        "use crate::log::{self, C};\nfn f() { log::a::g() }",
+    ] {
         let violations = cycles_in(&[mod_rs, (a, "use super::b::{B, c::C};"), (b, import_of_a)]);
         assert_eq!(violations, [format!("import cycle: {a}, {b}")], "{import_of_a}");
     }
+    assert_eq!(
+        cycles_in(&[(mod_rs.0, "mod a;\nfn f() { a::g() }"), (a, "use super::f;")]),
+        [format!("import cycle: {a}, {}", mod_rs.0)]
+    );
     assert_eq!(
         cycles_in(&[mod_rs, (a, "use super::b::B;"), (b, "use crate::base::A;\n// use super::a::A;")]),
         [""; 0]
