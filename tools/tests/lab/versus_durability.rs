@@ -124,10 +124,11 @@ fn the_modes_of_redpanda_follow_from_write_caching_and_acks() {
         ("--promise relaxed", "typical, neither flushed", "write.caching=true"),
         ("--acks 1 --idempotence false", "typical, only Ringlog flushed", "not flushed"),
     ] {
-        let (report, _) = compare("redpanda", load_flags);
+        let (report, texts) = compare("redpanda", load_flags);
         let [row] = &report.rows[..] else { panic!("{} rows", report.rows.len()) };
 
         assert_eq!((row.title.as_str(), row.theirs.as_ref().unwrap().mode.as_str()), (title, mode));
         assert!(!report.marks().contains(&"durability unknown"));
+        assert!(!texts.contains("flushed (flushed)") && !texts.contains("flushed (not flushed)"), "{texts}");
     }
 }

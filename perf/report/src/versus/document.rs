@@ -225,13 +225,12 @@ pub struct SideDocument {
 }
 
 impl SideDocument {
-    /// Returns the name of the durability mode, and whether it flushes if that is known.
+    /// Returns the name of the durability mode, and whether it flushes if that is known and the name does not say it.
     pub fn durability(&self) -> String {
-        match self.flushed {
-            Some(true) => format!("{} (flushed)", self.mode),
-            Some(false) => format!("{} (not flushed)", self.mode),
-            None => self.mode.clone(),
-        }
+        let Some(flushed) = self.flushed else { return self.mode.clone() };
+        let effect = if flushed { "flushed" } else { "not flushed" };
+
+        if self.mode == effect { self.mode.clone() } else { format!("{} ({effect})", self.mode) }
     }
 }
 
