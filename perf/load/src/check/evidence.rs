@@ -105,6 +105,33 @@ pub struct Verdict {
 /// The sequence numbers that were sent, by partition and then by producer.
 type SentByPartition<'a> = BTreeMap<u32, BTreeMap<u32, &'a SentSequences>>;
 
+/// What all groups found in one partition, by the records that they had to read.
+#[derive(Default)]
+struct CountsByScope {
+    all: DataCheckCounts,
+    prepared: DataCheckCounts,
+    after_prepared: DataCheckCounts,
+}
+
+impl CountsByScope {
+    fn add(&mut self, scope: Scope, found: &DataCheckCounts) {
+        let counts = match scope {
+            Scope::All => &mut self.all,
+            Scope::Prepared => &mut self.prepared,
+            Scope::AfterPrepared => &mut self.after_prepared,
+        };
+        counts.add_passes(found, 1);
+    }
+
+    /// The prepared and the later records are disjoint, so together they make one pass over the partition.
+    fn total(&self) -> DataCheckCounts {
+        let mut total = self.prepared;
+        total.add(&self.after_prepared);
+        total.add_passes(&self.all, 1);
+        total
+    }
+}
+
 impl Evidence {
     /// Adds what another thread or worker of the same run sent and read.
     pub fn merge(&mut self, other: Evidence) {
@@ -142,7 +169,7 @@ impl Evidence {
         }
         let has_all_reads = all_slices && !self.interrupted;
         let mut verdict = Verdict { checked: !self.groups.is_empty(), ..Verdict::default() };
-        let mut by_partition: BTreeMap<u32, DataCheckCounts> = BTreeMap::new();
+        let mut by_partition: BTreeMap<u32, CountsByScope> = BTreeMap::new();
 
         for group in &self.groups {
             let mut counts = DataCheckCounts::default();
@@ -165,14 +192,14 @@ impl Evidence {
                     _ => judge_sessions(&check, sessions),
                 };
                 counts.add(&found);
-                by_partition.entry(*partition).or_default().add_passes(&found, 1);
+                by_partition.entry(*partition).or_default().add(check.scope, &found);
             }
             if *group == ReaderGroup::ReadBack && has_all_reads && counts.unchecked == 0 {
                 verdict.read_back_lost = Some(counts.lost);
             }
         }
 
-        by_partition.values().for_each(|counts| verdict.total.add(counts));
+        by_partition.values().for_each(|counts| verdict.total.add(&counts.total()));
         verdict
     }
 }

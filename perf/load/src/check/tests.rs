@@ -332,6 +332,20 @@ fn a_record_that_several_groups_miss_is_lost_once() {
 }
 
 #[test]
+fn losses_in_the_preload_and_after_it_add_up() {
+    let mut stream = SingleStream::new(ReaderGroup::Repeat(0));
+    stream.read([0, 2]);
+    stream.checker.rewind(stream.session);
+    stream.session = stream.checker.assign(ReaderGroup::Tail { index: 0, skips_prepared: true }, 0, 0, 0);
+    stream.read(3..8);
+    assert_eq!(stream.counts(ReadEnd::CaughtUp).lost, 3);
+
+    stream.session = stream.checker.assign(ReaderGroup::ReadBack, 0, 0, 0);
+    stream.read([0, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(stream.counts(ReadEnd::CaughtUp).lost, 3);
+}
+
+#[test]
 fn every_repeated_read_is_checked_and_equal_results_are_stored_once() {
     let mut stream = SingleStream::new(ReaderGroup::Repeat(0));
     for records in [3, 2, 3, 2, 3] {

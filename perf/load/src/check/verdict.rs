@@ -43,7 +43,7 @@ pub struct DataCheckCounts {
 }
 
 impl DataCheckCounts {
-    /// Adds the counts of another partition.
+    /// Adds the counts of other records, such as those of another partition.
     pub(super) fn add(&mut self, other: &DataCheckCounts) {
         self.add_reads(other, 1);
         self.lost += other.lost;
