@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use client::ClientError;
+use wire::ErrorCode;
+
 use super::LoadError;
 use super::clock::now_ns;
 use super::connect::PendingConnections;
@@ -42,6 +45,11 @@ impl EventLoop<'_> {
                     if found {
                         self.reconnect()?;
                     }
+                }
+                // The cluster is up but has lost a topic. The run continues, so that the data check counts the loss.
+                Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => {
+                    since_ns = now_ns;
+                    self.unreachable.clear();
                 }
                 Err(e) if now_ns - since_ns > SILENCE_MAX.as_nanos() as u64 => return Err(e.into()),
                 Err(error) => drop(self.unreachable.insert(node, error)),

@@ -75,6 +75,8 @@ struct Brokers {
     closed_producers: usize,
     /// While this is set, the brokers close and count all new connections.
     refused_connections: Option<usize>,
+    /// Whether metadata reports that the topics do not exist.
+    has_lost_topics: bool,
 }
 
 #[derive(Clone)]
@@ -118,8 +120,13 @@ impl Brokers {
                     ..Default::default()
                 }
             });
+            let name = Some(topic.name.as_str().into());
+            if self.has_lost_topics {
+                let error_code = ErrorCode::UnknownTopicOrPartition;
+                return metadata::Topic { name, error_code, ..Default::default() };
+            }
             metadata::Topic {
-                name: Some(topic.name.as_str().into()),
+                name,
                 topic_id: topic.id,
                 partitions: partitions.collect(),
                 ..Default::default()
@@ -290,6 +297,7 @@ impl Cluster {
             idle_max: None,
             closed_producers: 0,
             refused_connections: None,
+            has_lost_topics: false,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);

@@ -27,6 +27,19 @@ fn stop_brokers(cluster: &Cluster) {
     brokers.streams.drain(..).for_each(|(_, stream)| drop(stream.shutdown(Shutdown::Both)));
 }
 
+/// Ends the outage once the generator has noticed it.
+fn start_brokers(cluster: &Cluster) {
+    wait_for(cluster, |brokers| brokers.refused_connections >= Some(5));
+    cluster.brokers().refused_connections = None;
+}
+
+fn wait_for(cluster: &Cluster, is_done: impl Fn(&Brokers) -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while !is_done(&cluster.brokers()) && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 #[test]
 fn idle_connections_are_reopened_without_an_outage() {
     for (nodes, acks) in [(NODES, Acks::All), (1, Acks::All), (1, Acks::None)] {
@@ -53,11 +66,7 @@ fn the_restart_of_a_single_broker_is_an_outage_without_loss() {
     let (cluster, plan) = single_broker();
     let outcome = run_with(&plan, || {
         stop_brokers(&cluster);
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while cluster.brokers().refused_connections < Some(5) && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        cluster.brokers().refused_connections = None;
+        start_brokers(&cluster);
     });
 
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
@@ -73,4 +82,17 @@ fn a_cluster_that_stays_down_ends_the_run_with_a_connection_error_and_no_loss() 
 
     assert!(outcome.failure.as_ref().is_some_and(crate::LoadError::is_connection), "{:?}", outcome.failure);
     assert!(outcome.findings.clean(), "{:?}", outcome.findings);
+}
+
+#[test]
+fn a_broker_that_returns_without_the_topic_has_lost_its_records() {
+    let (cluster, plan) = single_broker();
+    let outcome = run_with(&Plan { answers_max: Duration::from_secs(3), ..plan }, || {
+        stop_brokers(&cluster);
+        cluster.brokers().has_lost_topics = true;
+        start_brokers(&cluster);
+    });
+
+    assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
+    assert_eq!(outcome.findings.lost, outcome.records_acked);
 }
