@@ -343,6 +343,9 @@ impl Delivery {
         if blocked && link.socket.is_idle() {
             link.free_ns = now_ns;
         }
+        if run.plan.acks == Acks::None && link.socket.has_sent_all() {
+            link.used_ns = now_ns;
+        }
         Ok(())
     }
 

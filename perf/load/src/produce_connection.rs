@@ -20,6 +20,10 @@ const CLIENT_THROTTLES_FROM: i16 = 6;
 /// `connections.max.idle.ms`, and above the time in which a broker rejects a request with `acks=0`.
 const IDLE_MIN_NS: u64 = 500_000_000;
 
+/// A request on a connection that is already closed fails within one round trip. A request that waited longer than
+/// this had reached a broker that did not respond.
+const RESET_DELAY_MAX_NS: u64 = 500_000_000;
+
 /// A Produce request that awaits its response.
 #[derive(Debug)]
 pub(super) struct InflightRequest {
@@ -84,9 +88,13 @@ impl ProduceConnection {
         let was_unused_at = |time_ns: u64| time_ns >= self.used_ns + IDLE_MIN_NS;
         match self.inflight.front() {
             // The request crossed the close, or a load balancer had dropped the connection silently.
-            Some(oldest) => self.timed_out_ns == 0 && was_unused_at(oldest.sent_ns),
+            Some(oldest) => {
+                let has_failed_at_once =
+                    self.timed_out_ns == 0 && now_ns < oldest.sent_ns + RESET_DELAY_MAX_NS;
+                has_failed_at_once && was_unused_at(oldest.sent_ns)
+            }
             // Closing the connection is the broker's only way to reject a request with `acks=0`.
-            None if acks == Acks::None => was_unused_at(now_ns),
+            None if acks == Acks::None => self.socket.has_sent_all() && was_unused_at(now_ns),
             None => true,
         }
     }

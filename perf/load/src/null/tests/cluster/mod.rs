@@ -77,6 +77,9 @@ struct Brokers {
     refused_connections: Option<usize>,
     /// Whether metadata reports that the topics do not exist.
     has_lost_topics: bool,
+    /// While this is set, a Produce request blocks its connection. `stalled` counts those requests.
+    is_stalling: bool,
+    stalled: usize,
 }
 
 #[derive(Clone)]
@@ -197,6 +200,10 @@ impl Brokers {
                 );
                 return Some(out.head().to_vec());
             }
+            ApiKey::Produce if self.is_stalling => {
+                self.stalled += usize::from(until.replace(Instant::now()).is_none());
+                return None;
+            }
             ApiKey::Produce => {
                 let request = produce::Request::decode(version, &mut reader).expect("a request");
                 let data = request.topic_data.iter().next().expect("a topic");
@@ -298,6 +305,8 @@ impl Cluster {
             closed_producers: 0,
             refused_connections: None,
             has_lost_topics: false,
+            is_stalling: false,
+            stalled: 0,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);

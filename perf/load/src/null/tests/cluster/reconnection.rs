@@ -1,13 +1,18 @@
 //! Brokers close idle connections, or the only broker restarts or disappears.
 
 use super::*;
-use crate::plan::{Arrivals, Stage};
+use crate::LoadError;
+use crate::plan::{Arrivals, Sizes, Stage};
 
 fn single_broker() -> (Cluster, Plan) {
     let cluster = Cluster::start();
     cluster.brokers().nodes.truncate(1);
     let plan = Plan { partitions: 1, idempotence: true, duration: Duration::from_secs(1), ..cluster.plan() };
     (cluster, plan)
+}
+
+fn stage(records_per_s: f64, ms: u64) -> Stage {
+    Stage { records_per_s, length: Duration::from_millis(ms) }
 }
 
 /// Runs the load, and calls `disrupt` once during the measurement.
@@ -22,9 +27,19 @@ fn run_with(plan: &Plan, disrupt: impl FnOnce()) -> Outcome {
 }
 
 fn stop_brokers(cluster: &Cluster) {
-    let mut brokers = cluster.brokers();
-    brokers.refused_connections = Some(0);
-    brokers.streams.drain(..).for_each(|(_, stream)| drop(stream.shutdown(Shutdown::Both)));
+    cluster.brokers().refused_connections = Some(0);
+    close_connections(cluster);
+}
+
+fn close_connections(cluster: &Cluster) {
+    cluster.brokers().streams.drain(..).for_each(|(_, stream)| drop(stream.shutdown(Shutdown::Both)));
+}
+
+/// Holds the next Produce request for longer than a connection needs to count as idle.
+fn stall(cluster: &Cluster) {
+    cluster.brokers().is_stalling = true;
+    wait_for(cluster, |brokers| brokers.stalled > 0);
+    std::thread::sleep(Duration::from_millis(1_500));
 }
 
 /// Ends the outage once the generator has noticed it.
@@ -49,7 +64,6 @@ fn idle_connections_are_reopened_without_an_outage() {
         let mut plan =
             Plan { partitions: nodes as _, acks, duration: Duration::from_secs(3), ..cluster.plan() };
         plan.pace = Pace::Open { records_per_s: 1_000.0, arrivals: Arrivals::Poisson };
-        let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
         plan.stages = vec![stage(1_000.0, 100), stage(0.0, 2_700), stage(1_000.0, 200)];
 
         let outcome = run_with(&plan, || {});
@@ -80,7 +94,7 @@ fn a_cluster_that_stays_down_ends_the_run_with_a_connection_error_and_no_loss() 
     let (cluster, plan) = single_broker();
     let outcome = run_with(&Plan { answers_max: Duration::from_secs(1), ..plan }, || stop_brokers(&cluster));
 
-    assert!(outcome.failure.as_ref().is_some_and(crate::LoadError::is_connection), "{:?}", outcome.failure);
+    assert!(outcome.failure.as_ref().is_some_and(LoadError::is_connection), "{:?}", outcome.failure);
     assert!(outcome.findings.clean(), "{:?}", outcome.findings);
 }
 
@@ -95,4 +109,41 @@ fn a_broker_that_returns_without_the_topic_has_lost_its_records() {
 
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     assert_eq!(outcome.findings.lost, outcome.records_acked);
+}
+
+#[test]
+fn a_request_that_hangs_after_a_pause_is_an_outage_even_if_the_connection_reopens_at_once() {
+    let (cluster, mut plan) = single_broker();
+    (plan.mode, plan.consumers, plan.producers) = (Mode::Produce, 0, 1);
+    plan.warm_up = Duration::ZERO;
+    plan.duration = Duration::from_secs(2);
+    plan.stages = vec![stage(0.0, 1_500), stage(1_000.0, 500)];
+
+    let outcome = run_with(&plan, || {
+        stall(&cluster);
+        close_connections(&cluster);
+        cluster.brokers().is_stalling = false;
+    });
+
+    assert!(outcome.failure.is_none() && outcome.findings.clean(), "{:?}", outcome.failure);
+    assert_eq!(outcome.failover.map(|failover| failover.partitions), Some(1));
+}
+
+#[test]
+fn a_blocked_connection_without_acks_is_not_idle() {
+    let (cluster, mut plan) = single_broker();
+    (plan.mode, plan.consumers, plan.producers) = (Mode::Produce, 0, 1);
+    (plan.acks, plan.idempotence, plan.read_back) = (Acks::None, false, false);
+    plan.pace = Pace::Closed;
+    plan.batch_bytes = 500_000;
+    plan.sizes = Sizes { min: 400_000, max: 400_000 };
+    plan.warm_up = Duration::ZERO;
+    plan.duration = Duration::from_secs(5);
+
+    let outcome = run_with(&plan, || {
+        stall(&cluster);
+        close_connections(&cluster);
+    });
+
+    assert!(matches!(outcome.failure, Some(LoadError::Socket(_))), "{:?}", outcome.failure);
 }
