@@ -20,6 +20,7 @@ use super::batch::Batch;
 use super::clock::now_ns;
 use super::completion::{acknowledge, count_failure, give_up, release, time_request};
 use super::coordinator::BACKOFF_NS;
+use super::dropped_requests::DroppedRequests;
 use super::plan::Acks;
 use super::produce_connection::ProduceConnection;
 use super::run::{RunContext, RunCounters};
@@ -43,6 +44,7 @@ pub(super) struct Delivery {
     leaders_version: u64,
     /// The connection to each broker, indexed like the brokers in `run.leaders`.
     links: Vec<Option<Box<ProduceConnection>>>,
+    dropped: DroppedRequests,
     one_way: Duration,
     pub(super) buffer: Accumulator,
     pub(super) sequencer: Sequencer,
@@ -65,6 +67,7 @@ impl Delivery {
             resumed_ns: 0,
             leaders_version: run.leaders.version(),
             links: Vec::new(),
+            dropped: DroppedRequests::default(),
             one_way: Duration::ZERO,
             buffer: Accumulator::default(),
             sequencer: Sequencer::new(identity),
@@ -314,6 +317,7 @@ impl Delivery {
             tally.lose_broker(node, link.unanswered_since_ns().unwrap_or(now_ns));
         }
 
+        let has_dropped_requests = !link.inflight.is_empty();
         for batch in link.inflight.into_iter().flat_map(|request| request.batches) {
             if run.plan.idempotence {
                 self.queue(run, batch);
@@ -322,6 +326,10 @@ impl Delivery {
             }
         }
         self.release_held(run, link.held, now_ns);
+
+        if has_dropped_requests {
+            self.dropped.on_drop(&run.leaders)?;
+        }
         Ok(())
     }
 
@@ -376,6 +384,7 @@ impl Delivery {
                 && let Some((request, results)) =
                     link.take_response(run, &mut tally.produce_throttle, now_ns)?
             {
+                self.dropped.on_response();
                 if !link.held.is_empty() {
                     let held = std::mem::take(&mut link.held);
                     self.release_held(run, held, now_ns);

@@ -31,6 +31,7 @@
 //! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
 //! | `fetch_limits` | The size and time limits of a consumer's fetches |
 //! | `leaders`, `metadata_refresh`, `failover` | Tracks partition leaders and handles leader changes |
+//! | `dropped_requests` | Ends the run if a single broker closes the connection on every request |
 //! | `slice` | Divides clients among workers and threads |
 //! | `launch`, `supervisor`, `reporter` | Starts the threads and connects them to the calling thread |
 //! | `barrier`, `budget`, `workers` | Coordination between threads and between workers |
@@ -85,6 +86,7 @@ mod coordinator;
 pub mod cpus;
 mod delay;
 mod delivery;
+mod dropped_requests;
 mod event_loop;
 mod failover;
 mod fetch_limits;

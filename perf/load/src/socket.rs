@@ -53,6 +53,15 @@ pub enum SocketError {
     /// The broker closed the connection.
     #[error("the broker closed the connection")]
     Closed,
+    /// The broker accepts connections, but closes each one instead of responding.
+    #[error(
+        "the broker closed {count} connections in a row instead of responding; check its log, and that requests fit \
+         in its socket.request.max.bytes"
+    )]
+    RequestsDropped {
+        /// The number of connections.
+        count: u32,
+    },
     /// Re-authentication failed.
     #[error(transparent)]
     Login(#[from] LoginError),

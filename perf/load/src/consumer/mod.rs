@@ -32,6 +32,7 @@ use self::log_source::LogSource;
 use self::queue_source::QueueSource;
 use self::source::RecordSource;
 use super::LoadError;
+use super::dropped_requests::DroppedRequests;
 use super::group::cleanup::leave_and_delete;
 use super::run::{RunContext, RunCounters};
 use super::socket::{Socket, SocketError};
@@ -51,6 +52,7 @@ pub(super) struct Consumer {
     source: Box<dyn RecordSource>,
     /// The connections, by node index in `run.leaders`.
     connections: Vec<Option<Socket>>,
+    dropped: DroppedRequests,
     request_timeout: Duration,
     stopped: bool,
     out: Writer,
@@ -72,6 +74,7 @@ impl Consumer {
             one_way: assignment.one_way,
             source,
             connections: Vec::new(),
+            dropped: DroppedRequests::default(),
             request_timeout: if assignment.role == Role::ReadBack {
                 DRAIN_TIMEOUT
             } else {
@@ -209,6 +212,7 @@ impl Consumer {
         while socket.fill()? {
             while let Some(frame) = socket.frame()? {
                 self.source.receive(node, frame, run, tally)?;
+                self.dropped.on_response();
                 socket.drop_frame();
             }
         }
@@ -227,12 +231,17 @@ impl Consumer {
         if !matches!(&error, LoadError::Socket(error) if error.is_end()) {
             return Err(error);
         }
-        if self.connections[node].take().is_some() {
-            match self.source.sent_ns(node) {
-                Some(sent_ns) => tally.lose_broker(node, run.plan.fetch.response_due_ns(sent_ns)),
-                None => drop(tally.closed_idle.insert(node)),
-            }
-            self.source.on_disconnect(node, tally);
+        if self.connections[node].take().is_none() {
+            return Ok(());
+        }
+        let sent_ns = self.source.sent_ns(node);
+        self.source.on_disconnect(node, tally);
+
+        if let Some(sent_ns) = sent_ns {
+            tally.lose_broker(node, run.plan.fetch.response_due_ns(sent_ns));
+            self.dropped.on_drop(&run.leaders)?;
+        } else {
+            tally.closed_idle.insert(node);
         }
         Ok(())
     }

@@ -80,6 +80,8 @@ struct Brokers {
     /// While this is set, a Produce request blocks its connection. `stalled` counts those requests.
     is_stalling: bool,
     stalled: usize,
+    /// The brokers close the connection on the given number of requests of this API.
+    drops: Option<(ApiKey, usize)>,
 }
 
 #[derive(Clone)]
@@ -307,6 +309,7 @@ impl Cluster {
             has_lost_topics: false,
             is_stalling: false,
             stalled: 0,
+            drops: None,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
@@ -393,6 +396,12 @@ fn serve(node: usize, mut stream: TcpStream, shared: &Weak<Mutex<Brokers>>) {
         let answered = loop {
             let Some(cluster) = shared.upgrade().map(Cluster) else { return };
             let mut brokers = cluster.brokers();
+            if let Some((api, left @ 1..)) = &mut brokers.drops
+                && frame[..2] == api.code().to_be_bytes()
+            {
+                *left -= 1;
+                return drop(stream.shutdown(Shutdown::Both));
+            }
             if let Some(bytes) = brokers.ask(node, &frame, &mut until) {
                 let silent = brokers.silent && node == VICTIM;
                 brokers.swallowed +=

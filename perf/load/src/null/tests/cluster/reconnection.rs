@@ -1,8 +1,8 @@
 //! Brokers close idle connections, or the only broker restarts or disappears.
 
 use super::*;
-use crate::LoadError;
 use crate::plan::{Arrivals, Sizes, Stage};
+use crate::{LoadError, SocketError};
 
 fn single_broker() -> (Cluster, Plan) {
     let cluster = Cluster::start();
@@ -146,4 +146,34 @@ fn a_blocked_connection_without_acks_is_not_idle() {
     });
 
     assert!(matches!(outcome.failure, Some(LoadError::Socket(_))), "{:?}", outcome.failure);
+}
+
+#[test]
+fn a_single_broker_that_closes_the_connection_on_every_request_ends_the_run() {
+    for (api, idempotence) in [(ApiKey::Produce, true), (ApiKey::Produce, false), (ApiKey::Fetch, true)] {
+        let (cluster, plan) = single_broker();
+        let plan = Plan { idempotence, duration: Duration::from_secs(10), ..plan };
+        let outcome = run_with(&plan, || cluster.brokers().drops = Some((api, usize::MAX)));
+
+        let is_named =
+            matches!(outcome.failure, Some(LoadError::Socket(SocketError::RequestsDropped { .. })));
+        assert!(is_named && outcome.findings.clean(), "{api:?}: {:?}", outcome.failure);
+    }
+}
+
+#[test]
+fn dropped_requests_with_responses_between_them_do_not_end_the_run() {
+    for api in [ApiKey::Produce, ApiKey::Fetch] {
+        let (cluster, plan) = single_broker();
+        let plan = Plan { producers: 1, consumers: 1, duration: Duration::from_secs(4), ..plan };
+        let outcome = run_with(&plan, || {
+            for _ in 0..3 {
+                cluster.brokers().drops = Some((api, 2));
+                wait_for(&cluster, |brokers| brokers.drops == Some((api, 0)));
+                std::thread::sleep(Duration::from_secs(1));
+            }
+        });
+
+        assert!(outcome.failure.is_none() && outcome.findings.clean(), "{api:?}: {:?}", outcome.failure);
+    }
 }
