@@ -27,6 +27,8 @@ pub(super) struct BarrierState {
     pub(super) budget_spent: bool,
     /// Whether any consumer has yet to join its group or reach the end offsets.
     pub(super) consumers_pending: bool,
+    /// Whether any consumer is waiting for the end of a throttle time.
+    pub(super) consumers_throttled: bool,
     pub(super) stopped: bool,
     /// Whether any slice (one thread's share of the load) failed to reach the barrier, in which case the sums are too
     /// low.
@@ -47,6 +49,7 @@ impl BarrierState {
         self.leader_changed |= other.leader_changed;
         self.budget_spent |= other.budget_spent;
         self.consumers_pending |= other.consumers_pending;
+        self.consumers_throttled |= other.consumers_throttled;
         self.stopped |= other.stopped;
         self.incomplete |= other.incomplete;
     }

@@ -301,7 +301,7 @@ impl<'a> EventLoop<'a> {
     }
 
     /// Runs the event loop until `done` returns true. Gives up after `limit`, or when no record has been transferred
-    /// for [`QUIET_MAX`]. Returns whether `done` returned true.
+    /// and no producer has been throttled for [`QUIET_MAX`]. Returns whether `done` returned true.
     pub(super) fn until_quiet(
         &mut self,
         limit: Duration,
@@ -310,7 +310,7 @@ impl<'a> EventLoop<'a> {
         let started_ns = now_ns();
         let (mut moved, mut moved_ns, mut now) = (self.tally.records_moved(), started_ns, started_ns);
         while !done(self) {
-            if self.tally.records_moved() != moved {
+            if self.tally.records_moved() != moved || self.tally.produce_throttle.is_throttled(now) {
                 (moved, moved_ns) = (self.tally.records_moved(), now);
             }
             if Duration::from_nanos(now - moved_ns) > QUIET_MAX

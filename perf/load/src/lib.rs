@@ -38,6 +38,7 @@
 //! | `event_loop`, `wakeups`, `usage` | One thread's sockets, timers and utilisation |
 //! | `run` | State shared by a thread's producers and consumers |
 //! | `prepare`, `phases` | The phases of a run, before and under load |
+//! | `read_progress` | Ends the read after the load when it makes no progress |
 //! | `throttle` | The time for which quotas throttled the clients |
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
 //! | [`histogram_files`] | Histograms in the file formats of the HdrHistogram tools |
@@ -118,6 +119,7 @@ pub mod profile;
 mod progress;
 pub mod provision;
 pub mod random;
+mod read_progress;
 mod record_writer;
 pub mod recorder;
 mod reporter;

@@ -19,6 +19,7 @@ use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
 use super::producer::Producer;
 use super::progress::Phase;
 use super::provision::final_offsets;
+use super::read_progress::ReadProgress;
 use super::slice_result::SliceResult;
 use super::totals::Totals;
 use super::warm::{self, WarmEnd, WarmRule};
@@ -342,25 +343,24 @@ impl<'a> LoadPhases<'a> {
         let quiet_max = QUIET_MAX
             + self.plan.fetch.max_wait
             + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
-        let (mut read, mut read_ns) = (None, 0);
+        let mut progress = ReadProgress::new(quiet_max);
+
         loop {
             let consumers_pending = !self.event_loop.until_quiet(ROUND, is_caught_up)?;
-            let records_read = self.event_loop.tally.checker.records_read();
             let sum = self.event_loop.barrier(BarrierState {
                 consumers_pending,
-                records_read,
+                consumers_throttled: self.event_loop.tally.fetch_throttle.is_throttled(now_ns()),
+                records_read: self.event_loop.tally.checker.records_read(),
                 ..BarrierState::default()
             })?;
-            if read.replace(sum.records_read) != Some(sum.records_read) {
-                read_ns = sum.time_ns;
-            }
+
             let end = if !sum.consumers_pending && sum.records_read >= expected {
                 ReadEnd::CaughtUp
             } else if sum.stopped {
                 ReadEnd::Interrupted
-            } else if Duration::from_nanos(sum.time_ns.saturating_sub(read_ns)) > quiet_max {
+            } else if let Some(end) = progress.observe(&sum) {
                 self.event_loop.require_a_broker(Duration::ZERO)?;
-                ReadEnd::Stalled
+                end
             } else {
                 self.event_loop.run_until(now_ns() + CHECK_NS)?;
                 continue;

@@ -171,9 +171,9 @@ impl ProduceConnection {
         let results =
             produce_request::results(&run.topics, &response, request.batches.iter().map(|b| b.partition))?;
 
-        throttle.record(response.throttle_time_ms, now_ns);
-        if response.throttle_time_ms > 0 && run.produce_version >= CLIENT_THROTTLES_FROM {
-            self.backoff_until_ns = now_ns + response.throttle_time_ms as u64 * 1_000_000;
+        let throttled_until_ns = throttle.record(response.throttle_time_ms, now_ns);
+        if throttled_until_ns > now_ns && run.produce_version >= CLIENT_THROTTLES_FROM {
+            self.backoff_until_ns = throttled_until_ns;
         }
 
         self.socket.drop_frame();

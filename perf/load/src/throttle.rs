@@ -57,10 +57,10 @@ impl ThrottleMeter {
         self.window = window;
     }
 
-    /// Notes the throttle time of a response that arrived at `now_ns`.
-    pub(super) fn record(&mut self, throttle_time_ms: i32, now_ns: u64) {
+    /// Notes the throttle time of a response that arrived at `now_ns`, and returns when it ends.
+    pub(super) fn record(&mut self, throttle_time_ms: i32, now_ns: u64) -> u64 {
         if throttle_time_ms <= 0 {
-            return;
+            return now_ns;
         }
         let end_ns = now_ns + throttle_time_ms as u64 * 1_000_000;
         let uncounted_from_ns = now_ns.max(self.until_ns).max(self.window.start);
@@ -68,6 +68,12 @@ impl ThrottleMeter {
         self.responses += u64::from(self.window.contains(&now_ns));
         self.time_ns += end_ns.min(self.window.end).saturating_sub(uncounted_from_ns);
         self.until_ns = self.until_ns.max(end_ns);
+        end_ns
+    }
+
+    /// Whether a connection is still throttled at `now_ns`.
+    pub(super) fn is_throttled(&self, now_ns: u64) -> bool {
+        now_ns < self.until_ns
     }
 
     pub(super) fn total(&self) -> ThrottleTime {

@@ -259,8 +259,7 @@ impl Fetcher {
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<FetchEffects, LoadError> {
-        tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
-        self.muted_until_ns = received_ns + response.throttle_time_ms.max(0) as u64 * 1_000_000;
+        self.muted_until_ns = tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
 
         let measured = tally.recorder.measures(received_ns);
         if let Some(session) = &mut self.session {

@@ -34,6 +34,8 @@ pub(super) struct ShareFetcher {
     /// after an error.
     paused_until_ns: Option<u64>,
     sent_ns: Option<u64>,
+    /// The broker reads no request from this connection until then (KIP-219).
+    muted_until_ns: u64,
     correlation_id: i32,
 }
 
@@ -42,8 +44,9 @@ impl ShareFetcher {
         ShareFetcher { node, max_records, ..ShareFetcher::default() }
     }
 
+    /// When the request in flight was sent, or when its throttle time ends if that is later.
     pub(super) fn sent_ns(&self) -> Option<u64> {
-        self.sent_ns
+        self.sent_ns.map(|sent_ns| sent_ns.max(self.muted_until_ns))
     }
 
     pub(super) fn paused_until_ns(&self) -> Option<u64> {
@@ -122,7 +125,7 @@ impl ShareFetcher {
         let sent_ns = self.sent_ns.take().filter(|_| header.correlation_id == self.correlation_id);
         let sent_ns = sent_ns.ok_or(LoadError::Unexpected { what: "a response out of order" })?;
         let response = share_fetch::Response::decode(version, &mut reader)?;
-        tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
+        self.muted_until_ns = tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
         self.settle(&response, received_ns, tally);
         if response.error_code.is_err() {
             self.session = ShareSession::default();

@@ -28,6 +28,7 @@ mod controller;
 mod reconnection;
 mod rejection;
 mod silence;
+mod throttling;
 
 /// Times after the kill. Metadata names the dead leader until `NAMED` and no leader until `NOBODY`. The new leader
 /// rejects writes until `UNAWARE`.
@@ -82,6 +83,7 @@ struct Brokers {
     stalled: usize,
     /// The brokers close the connection on the given number of requests of this API.
     drops: Option<(ApiKey, usize)>,
+    quota: throttling::Quota,
 }
 
 #[derive(Clone)]
@@ -175,7 +177,6 @@ impl Brokers {
         let header = RequestHeader::decode(&mut reader).expect("a header");
         let (version, mut out) = (header.api_version, Writer::new());
         let reply = ResponseHeader { correlation_id: header.correlation_id };
-        let leads = |index: i32| self.leaders(index).1 == Some(node);
         match header.api_key {
             ApiKey::Metadata => {
                 let controller_id = self.controller.named();
@@ -225,13 +226,27 @@ impl Brokers {
                     topic_id: data.topic_id,
                     partition_responses: List::of(&results),
                 }];
-                let response = produce::Response { responses: List::of(&topics), ..Default::default() };
+                let response = produce::Response {
+                    responses: List::of(&topics),
+                    throttle_time_ms: self.quota.throttle_time_ms(ApiKey::Produce),
+                    ..Default::default()
+                };
                 if request.acks != 0 {
                     reply.frame(version, &response, &mut out);
                 }
                 return Some(out.head().to_vec());
             }
+            ApiKey::Fetch if self.quota.is_muted() => return None,
             ApiKey::Fetch => {
+                if let throttle_time_ms @ 1.. = self.quota.throttle_time_ms(ApiKey::Fetch) {
+                    reply.frame(
+                        version,
+                        &fetch::Response { throttle_time_ms, ..Default::default() },
+                        &mut out,
+                    );
+                    return Some(out.head().to_vec());
+                }
+                let leads = |index: i32| self.leaders(index).1 == Some(node);
                 let request = fetch::Request::decode(version, &mut reader).expect("a request");
                 let topic = request.topics.iter().next().expect("a topic");
                 let of = |p: fetch::Partition| fetch::PartitionData {
@@ -310,6 +325,7 @@ impl Cluster {
             is_stalling: false,
             stalled: 0,
             drops: None,
+            quota: Default::default(),
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
