@@ -66,6 +66,14 @@ pub fn request<T>(
     }
 }
 
+/// Like [`request`], for an optional query. Fails with [`ClientError::Interrupted`] instead of waiting for an election.
+pub fn request_without_waiting<T>(
+    client: &mut Client,
+    send: impl FnMut(&mut Client) -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    request(client, Some(&AtomicBool::new(true)), send)
+}
+
 /// Like [`granted`], for a response that may report an exhausted mutation quota.
 pub fn granted_within_quota(
     what: String,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use client::metadata::NamedPartition;
-use client::{Client, ClientError, granted, refused};
+use client::{Client, ClientError, controller, granted, refused};
 use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_partition_reassignments as list};
 
 use super::cluster::Cluster;
@@ -25,15 +25,20 @@ pub(super) type ReassignmentTargets = BTreeMap<NamedPartition, Option<Vec<i32>>>
 pub(super) fn moves(
     cluster: &mut Cluster,
 ) -> Result<HashMap<NamedPartition, OngoingReassignment>, ClientError> {
-    if cluster.first().versions().of(ApiKey::ListPartitionReassignments).is_none() {
-        return Ok(HashMap::new());
-    }
     cluster.ask_controller(list_reassignments)
+}
+
+/// Like [`moves`], but the map is also empty if the cluster has no controller or the user may not list reassignments.
+pub(super) fn moves_if_available(cluster: &mut Cluster) -> HashMap<NamedPartition, OngoingReassignment> {
+    controller::request_without_waiting(cluster.first(), list_reassignments).unwrap_or_default()
 }
 
 fn list_reassignments(
     client: &mut Client,
 ) -> Result<HashMap<NamedPartition, OngoingReassignment>, ClientError> {
+    if client.versions().of(ApiKey::ListPartitionReassignments).is_none() {
+        return Ok(HashMap::new());
+    }
     let answer: list::Response<'_> = client.call(&list::Request::default())?;
     granted("list partition reassignments", answer.error_code, answer.error_message)?;
 

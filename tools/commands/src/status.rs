@@ -11,7 +11,7 @@ use text::color::{VerdictStyle, paint};
 use super::cluster::Cluster;
 use super::output::print_json;
 use super::quorum::{DedicatedController, Quorum};
-use super::reassign::{OngoingReassignment, moves};
+use super::reassign::{OngoingReassignment, moves_if_available};
 use super::replica_lag::ReplicaLags;
 use super::table::{counted, folded, painted_table, table_within};
 
@@ -50,8 +50,7 @@ impl ClusterStatus {
         let (id, controller, mut members) = (cluster.id.clone(), cluster.controller, cluster.members.clone());
         let silent = quorum.iter().flat_map(|quorum| &quorum.silent);
         out_of_reach.extend(silent.map(|node| (*node, members.remove(node))));
-        // Ignore errors, because the status is still useful if this user is not authorized to list reassignments.
-        let moves = moves(cluster).unwrap_or_default();
+        let moves = moves_if_available(cluster);
         let (lags, leads_by_core) = (ReplicaLags::default(), cluster.leads_by_core()?);
         Ok(ClusterStatus {
             id,

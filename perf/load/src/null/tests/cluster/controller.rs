@@ -1,6 +1,6 @@
 //! Only one broker creates and deletes topics, as in a ZooKeeper cluster, and a mutation quota may apply.
 
-use client::{Client, ClientError};
+use client::{Client, ClientError, controller, granted};
 use wire::{create_topics, delete_topics};
 
 use super::*;
@@ -124,4 +124,18 @@ fn a_throttle_time_beyond_the_limit_fails_without_waiting() {
 
     let created = provision::create(&mut bootstrap(&plan), &plan, &AtomicBool::new(false));
     assert!(matches!(created, Err(ClientError::MutationQuota { .. })), "{created:?}");
+}
+
+#[test]
+fn an_optional_query_follows_the_controller_but_does_not_wait_for_an_election() {
+    for (elections, is_answered) in [(0, true), (3, false)] {
+        let (cluster, plan) = start(Controller { elections, ..Controller::default() });
+        let address = cluster.brokers().nodes[CONTROLLER].to_string();
+
+        let result = controller::request_without_waiting(&mut bootstrap(&plan), |client| {
+            let code = if client.address() == address { ErrorCode::None } else { ErrorCode::NotController };
+            granted("query", code, None)
+        });
+        assert_eq!(result.is_ok(), is_answered, "{result:?}");
+    }
 }
