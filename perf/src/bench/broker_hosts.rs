@@ -3,16 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use anyhow::ensure;
 use client::security::SecurityArgs;
-use load::plan::{Mode, Pace};
 
-use super::distributed::LoadSpec;
 use super::load_options::LoadOptions;
-use super::quantity::{DurationArg, SettingArg};
-use super::resolve::{ResolvedLoad, settle};
+use super::resolve::ResolvedLoad;
 use super::target::Target;
 use super::{BenchArgs, builtin, disk};
 use crate::certificate::Certificate;
@@ -24,13 +20,20 @@ use crate::report::{identity, terminal};
 const RINGLOG: &str = "ringlog";
 const MIN_ISR: &str = "min.insync.replicas";
 
+/// A broker that is installed on its hosts. Several sessions can share the hosts.
+#[derive(Clone, Debug)]
+pub(crate) struct PreparedBroker {
+    pub(crate) package: Arc<BrokerPackage>,
+    pub(crate) deployment: Arc<Deployment>,
+}
+
 /// Starts the chosen broker on the hosts, once or repeatedly.
 #[derive(Debug)]
 pub(super) struct ClusterLauncher {
     pub(super) definition: BrokerDefinition,
     tls: bool,
     /// `None` until the first start, so that an invalid load is refused before any host is contacted.
-    installed: Option<(BrokerPackage, Deployment)>,
+    installed: Option<PreparedBroker>,
     certificate: Option<Arc<Certificate>>,
 }
 
@@ -40,6 +43,18 @@ impl ClusterLauncher {
         args: &BenchArgs,
         workload: &mut LoadOptions,
     ) -> anyhow::Result<Option<ClusterLauncher>> {
+        if let Some(prepared) = &args.prepared {
+            let tls = args.knobs.tls == Some(true);
+            let certificate = tls.then(|| prepared.deployment.certificate().map(Arc::new)).transpose()?;
+            let definition = prepared.package.definition.clone();
+            return Ok(Some(ClusterLauncher {
+                definition,
+                tls,
+                installed: args.prepared.clone(),
+                certificate,
+            }));
+        }
+
         let nodes = args.ssh.broker_hosts.len();
         if nodes == 0 {
             return Ok(None);
@@ -69,8 +84,12 @@ impl ClusterLauncher {
             terminal::note("note    the workload's nodes key is ignored, because each host runs one broker");
         }
         default_replication(args, workload);
-        definition.topic.iter().for_each(|(name, value)| default_topic_config(workload, name, value));
+        definition.topic.iter().for_each(|(name, value)| workload.default_topic_config(name, value));
         Ok(Some(ClusterLauncher { definition, tls, installed: None, certificate: None }))
+    }
+
+    pub(super) fn deployment(&self) -> Option<&Deployment> {
+        Some(&self.installed.as_ref()?.deployment)
     }
 
     /// Starts the brokers and points `args` at them, as if the user had named them with `--brokers`.
@@ -81,8 +100,8 @@ impl ClusterLauncher {
         out: &Path,
         stop: &AtomicBool,
     ) -> anyhow::Result<Target> {
-        let nodes = args.ssh.broker_hosts.len();
-        let (package, deployment) = match &mut self.installed {
+        let nodes = args.ssh.broker_hosts.len().max(settled.nodes);
+        let PreparedBroker { package, deployment } = match &mut self.installed {
             Some(installed) => installed,
             empty => {
                 let cache = default_dirs::split(&args.data)[0].join("peers");
@@ -91,7 +110,7 @@ impl ClusterLauncher {
                 let deployment = Deployment::over_ssh(&args.ssh.options(), &[&package], bytes, stop)?;
                 deployment.check_space(&package, &args.set, bytes, bytes)?;
                 self.certificate = self.tls.then(|| deployment.certificate().map(Arc::new)).transpose()?;
-                empty.insert((package, deployment))
+                empty.insert(PreparedBroker { package: Arc::new(package), deployment: Arc::new(deployment) })
             }
         };
         let name = match self.definition.name.as_str() {
@@ -101,7 +120,7 @@ impl ClusterLauncher {
         terminal::note(&format!("start   {name}"));
         let spec = ClusterSpec {
             nodes,
-            cores: None,
+            cores: args.broker_cores.clone(),
             settings: args.set.clone(),
             certificate: self.certificate.clone(),
             log_prefix: out.join("broker"),
@@ -128,52 +147,15 @@ fn default_replication(args: &BenchArgs, workload: &mut LoadOptions) {
     let is_set_on_brokers = args.set.iter().any(|set| set.split('=').next() == Some(MIN_ISR))
         || workload.broker_config.iter().any(|setting| setting.name == MIN_ISR);
     if args.knobs.replication_factor.unwrap_or(default) >= 3 && !is_set_on_brokers {
-        default_topic_config(workload, MIN_ISR, "2");
+        workload.default_topic_config(MIN_ISR, "2");
     }
-}
-
-fn default_topic_config(workload: &mut LoadOptions, name: &str, value: &str) {
-    if workload.topic_config.iter().all(|setting| setting.name != name) {
-        workload.topic_config.push(SettingArg { name: name.to_owned(), value: value.to_owned() });
-    }
-}
-
-/// A steady version of the `measured` load, which makes a JVM compile the code that the measurement will use.
-pub(super) fn warm_up_load(
-    measured: &ResolvedLoad,
-    duration: Duration,
-    topic: String,
-) -> anyhow::Result<ResolvedLoad> {
-    let plan = &measured.plan;
-    let mut options = LoadOptions {
-        mode: Some(if plan.mode.produces() { plan.mode } else { Mode::Both }),
-        rate: Some(if let Pace::Open { records_per_s, .. } = plan.pace { records_per_s } else { 0.0 }),
-        duration: Some(DurationArg(duration)),
-        warmup: Some(DurationArg(Duration::ZERO)),
-        warmup_tolerance: None,
-        preload: None,
-        preload_remote: None,
-        catch_up: None,
-        catch_up_after: None,
-        catch_up_once: None,
-        // Slow consumers would take hours to drain the records of an unlimited rate.
-        processing_time: None,
-        topic: None,
-        ..LoadSpec::of(measured).options()?.unpaced()
-    };
-    if options.rate == Some(0.0) {
-        // These options need a fixed rate.
-        (options.batch_records, options.key_spread) = (None, None);
-    }
-    let mut load = settle(&options, &LoadOptions::default(), topic);
-    load.plan.read_back = false;
-    Ok(load)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::{Bench, workload};
+    use crate::bench::Bench;
+    use crate::bench::resolve::settle;
 
     fn args(line: &str) -> BenchArgs {
         Bench::parse(format!("bench {line}").split(' ')).expect(line).args
@@ -196,21 +178,6 @@ mod tests {
                 (plan.replication, found.map(|(_, value)| value.as_str())),
                 (replicas, min_isr),
                 "{line}"
-            );
-        }
-    }
-
-    #[test]
-    fn every_workload_has_a_valid_warm_up_on_its_own_topic() {
-        for (name, _) in builtin::workloads() {
-            let args = args(&format!("--workload {name} --topic mine"));
-            let measured = settle(&args.knobs, &workload::of(&args).expect(name), String::new());
-            let plan = warm_up_load(&measured, Duration::from_secs(1), "warm".to_owned()).expect(name).plan;
-            assert_eq!(plan.check(), Ok(()), "{name}");
-            assert_eq!(
-                (plan.topic.as_str(), plan.preload_bytes, plan.duration.as_secs()),
-                ("warm", 0, 1),
-                "{name}"
             );
         }
     }

@@ -30,7 +30,7 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
             "--set and broker settings cannot be applied to --brokers or the null broker",
         ));
     }
-    if !args.is_local() || args.null {
+    if !args.is_local() || args.null || args.prepared.is_some() {
         return Ok(());
     }
 
@@ -79,7 +79,7 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
             "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
              fault tolerance",
         ),
-        () if nodes > 1 && !args.brokers.is_empty() => {
+        () if nodes > 1 && !args.brokers.is_empty() && args.prepared.is_none() => {
             refuse("--nodes starts local brokers and --brokers selects running ones; use only one of them")
         }
         () if plan.existing_topic && args.brokers.is_empty() => {

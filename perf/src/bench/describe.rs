@@ -136,10 +136,15 @@ pub(super) fn command_line(settled: &ResolvedLoad, args: &BenchArgs) -> String {
 
 /// Every load option except `--topic`, as unquoted arguments.
 pub(super) fn load_args(settled: &ResolvedLoad) -> Vec<String> {
+    args_from(settled, |origin| origin != Origin::Derived)
+}
+
+/// The load options whose origin `is_wanted`, except `--topic`, as unquoted arguments.
+pub(crate) fn args_from(load: &ResolvedLoad, is_wanted: impl Fn(Origin) -> bool) -> Vec<String> {
     let mut words = Vec::new();
-    for setting in &settled.settings {
+    for setting in &load.settings {
         let name = setting.name.trim_start_matches("load.");
-        if name != "topic" && setting.origin != Origin::Derived {
+        if name != "topic" && is_wanted(setting.origin) {
             push_option(&mut words, name, &setting.value);
         }
     }

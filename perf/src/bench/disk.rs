@@ -57,6 +57,11 @@ pub fn check(dir: &Path, needed: u64) -> anyhow::Result<()> {
     SpaceGuard { dirs: vec![dir], reserve: MARGIN_BYTES }.require(needed).map(drop)
 }
 
+/// Returns how much of a disk's `free` space a load may fill. It leaves 6 GiB, or half of a small disk.
+pub(crate) fn usable_bytes(free: u64) -> u64 {
+    free - (free / 2).min(6 << 30)
+}
+
 /// The free space that must remain in each data directory.
 #[derive(Clone, Debug)]
 pub(super) struct SpaceGuard<'a> {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use client::group::GroupProtocol;
 use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
 use serde::Deserialize;
@@ -322,10 +323,41 @@ impl LoadOptions {
     pub fn unpaced(self) -> LoadOptions {
         LoadOptions { rate: None, mb_rate: None, rate_of_max: None, rate_plan: None, ..self }
     }
+
+    /// Parses flags that are all load options.
+    pub(crate) fn matches(flags: &[String]) -> Result<ArgMatches, clap::Error> {
+        let command = LoadOptions::augment_args(Command::new("load"));
+        command.no_binary_name(true).disable_help_flag(true).try_get_matches_from(flags)
+    }
+
+    /// Applies the flags in `matches`. Each one replaces the options that have the same effect.
+    pub(crate) fn override_with(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        let overrides = LoadOptions::from_arg_matches(matches)?;
+        if overrides.is_paced() {
+            *self = std::mem::take(self).unpaced();
+        }
+        if overrides.promise.is_some() || overrides.relaxed.is_some() {
+            self.promise = None;
+            self.relaxed = None;
+        }
+
+        let mut kept = std::mem::take(&mut self.topic_config);
+        kept.retain(|old| overrides.topic_config.iter().all(|new| new.name != old.name));
+        self.update_from_arg_matches(matches)?;
+        self.topic_config.splice(0..0, kept);
+        Ok(())
+    }
+
+    /// Adds a topic setting, unless these options already have one of that name.
+    pub(crate) fn default_topic_config(&mut self, name: &str, value: &str) {
+        if self.topic_config.iter().all(|setting| setting.name != name) {
+            self.topic_config.push(SettingArg { name: name.to_owned(), value: value.to_owned() });
+        }
+    }
 }
 
 /// Parses a rate such as `5000`, `20k` or `1.5M`. -1, which means unlimited in `kafka-producer-perf-test`, becomes 0.
-pub(super) fn rate(text: &str) -> Result<f64, String> {
+pub(crate) fn rate(text: &str) -> Result<f64, String> {
     let scaled = [('k', 1e3), ('K', 1e3), ('M', 1e6)]
         .into_iter()
         .find_map(|(suffix, factor)| Some((text.strip_suffix(suffix)?, factor)));
@@ -337,8 +369,6 @@ pub(super) fn rate(text: &str) -> Result<f64, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Args, Command, FromArgMatches};
-
     use super::*;
 
     #[test]

@@ -80,7 +80,7 @@ mod host_monitor;
 mod in_flight;
 mod input_notes;
 mod io_backend;
-pub(crate) mod journal_fill;
+mod journal_fill;
 pub mod limit;
 mod live_metrics;
 pub mod load_options;
@@ -124,6 +124,7 @@ use crate::default_dirs;
 pub use crate::quantity;
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
+pub(crate) use broker_hosts::PreparedBroker;
 pub use describe::quoted as shell_quoted;
 pub use experiment::Variation;
 pub use faults::ScheduledCommand;
@@ -272,9 +273,6 @@ pub struct BenchArgs {
     /// State in the report that --brokers flush before acknowledging; this is not verified
     #[arg(long, requires = "brokers")]
     pub broker_flushes: bool,
-    /// State in the report that --brokers are JVMs that are not warm; `versus` passes this to its runs
-    #[arg(long, requires = "brokers", hide = true)]
-    pub broker_cold_jvm: bool,
     /// Use an in-memory null broker, to measure the load generator's own limit
     #[arg(long, conflicts_with = "brokers")]
     pub null: bool,
@@ -343,7 +341,7 @@ pub struct BenchArgs {
     /// Broker to start on --broker-hosts, such as kafka [default: ringlog]
     #[arg(long, value_name = "NAME", value_parser = broker_name, requires = "broker_hosts", conflicts_with = "brokers", help_heading = "SSH hosts")]
     pub broker: Option<String>,
-    /// Run the load on the new brokers for this long before the first run [default: 2m to 6m for Kafka, 0s for Ringlog]
+    /// Warm up the new brokers for this long before the first run [default: 2m to 6m for Kafka, 0s for Ringlog]
     #[arg(
         long,
         value_name = "TIME",
@@ -362,6 +360,9 @@ pub struct BenchArgs {
         help_heading = "SSH hosts"
     )]
     pub monitor_hosts: Vec<MonitoredHost>,
+    /// The broker to start, if the caller has already installed it.
+    #[arg(skip)]
+    pub(crate) prepared: Option<PreparedBroker>,
     /// The executable that the benchmark has installed on `--hosts`.
     #[arg(skip)]
     pub worker_binary: Option<String>,

@@ -13,7 +13,7 @@ use load::interval::Counts;
 use load::null::{KEEP_BYTES_MAX, NullBroker, Options};
 use load::plan::{Acks, KeySpread, Pace, Plan};
 
-use super::{BenchArgs, disk, resolve, workload};
+use super::{BenchArgs, disk};
 use crate::exit::UsageError;
 use crate::floors::{self, FloorSession};
 use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
@@ -84,7 +84,7 @@ impl RunFloors {
             .with_context(|| format!("cannot prepare direct I/O in {}", data.display()))?;
         let mut session = Box::new(session);
         session.pass(&mut |label| eprintln!("floor   {label}")).context("cannot measure the floors")?;
-        let ceiling_mb_per_s = if args.null { None } else { Some(ceiling(plan, cores)?) };
+        let ceiling_mb_per_s = if args.null { None } else { Some(generator_ceiling(plan, cores)?) };
         Ok(RunFloors::Measured { session, ceiling_mb_per_s })
     }
 
@@ -123,22 +123,9 @@ impl RunFloors {
     }
 }
 
-/// Measures the generator's maximum throughput for the load and CPUs in `args`, against a null broker. Returns MB/s
-/// of keys and values.
-///
-/// # Errors
-/// If the load is invalid or cannot be run.
-pub(crate) fn generator_ceiling(args: &BenchArgs) -> anyhow::Result<f64> {
-    let file = workload::of(args)?;
-    let plan = resolve::settle(&args.knobs, &file, "ringlog-ceiling".to_string()).plan;
-    let plan = Plan { cpus: Vec::from_iter(args.load_core), ..plan };
-    plan.check().map_err(UsageError::because)?;
-    ceiling(&plan, cores(args, &plan, &usable_cpus()))
-}
-
 /// Measures the generator's maximum throughput for `plan` in MB/s, against a null broker. It always uses a closed
 /// loop, even if the plan has a fixed rate.
-fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
+pub(crate) fn generator_ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
     let null = NullBroker::launch(null_options(plan, cores)).context("cannot start the null broker")?;
     let plan = Plan {
         brokers: vec![null.address()],

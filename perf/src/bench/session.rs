@@ -18,21 +18,24 @@ use load::null::KEEP_BYTES_MAX;
 use load::plan::Payload;
 use load::warm::WarmWindow;
 use load::{Outcome, clock, provision};
+use report::broker::warm_up::is_cold_jvm;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::broker_hosts::{ClusterLauncher, warm_up_load};
+use super::broker_hosts::ClusterLauncher;
 use super::cpu_claims::CpuClaims;
 use super::distributed::Role;
-use super::experiment::warm_up;
+use super::experiment::DIRTY_MAX;
+use super::experiment::warm_up::{self, BrokerWarmUp, WarmUpPlan};
 use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
 use super::profile::Profiler;
-use super::quantity::{DurationArg, RatePlan};
+use super::quantity::{Bytes, DurationArg, RatePlan};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::{BenchArgs, client_config, cluster, describe, journal_fill, workload};
+use super::{BenchArgs, client_config, cluster, describe, disk, journal_fill, workload};
 use crate::certificate::Certificate;
+use crate::deploy::{BrokerDefinition, Deployment, RunningCluster};
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint};
 use crate::report::json::{Rates, RunReport};
@@ -88,7 +91,7 @@ impl BenchSession {
         args.security.properties.retain(|assignment| !client_config::is_load_property(assignment));
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
         if args.brokers.is_empty() && !args.null {
-            if args.is_local() {
+            if args.is_local() && args.prepared.is_none() {
                 super::input_notes::print_for_local_broker();
             }
             args.set.splice(0..0, sets);
@@ -143,13 +146,23 @@ impl BenchSession {
     /// Resolves and validates one load, and reserves CPUs for it. `step` makes its topic name unique within the
     /// session.
     pub(super) fn settle(&self, knobs: &LoadOptions, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
+        self.settle_workload(knobs, &self.file, step)
+    }
+
+    /// Like [`BenchSession::settle`], for another workload than the session's.
+    pub(super) fn settle_workload(
+        &self,
+        knobs: &LoadOptions,
+        file: &LoadOptions,
+        step: Option<usize>,
+    ) -> anyhow::Result<ResolvedLoad> {
         if step.is_some() && self.role.is_worker() {
             anyhow::bail!(exit::UsageError::new("--worker runs a single load; use --hosts for this command"));
         }
         let step = step.map(|n| format!("-{n}")).unwrap_or_default();
         // Include the PID, because two runs may start in the same second.
         let topic = format!("ringlog-bench-{}-{}{step}", self.run_id, std::process::id());
-        let mut settled = settle(knobs, &self.file, topic);
+        let mut settled = settle(knobs, file, topic);
         let plan = &mut settled.plan;
         if self.args.null {
             // Disable the read-back, catch-up consumers and groups, because the null broker keeps only recent records
@@ -216,8 +229,15 @@ impl BenchSession {
         self.file.rate_plan.as_ref()
     }
 
-    /// Starts local or temporary brokers, if any. `settled` is the largest load of the session.
-    pub(super) fn start(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
+    /// Starts local or temporary brokers, if any, and warms them up. `load` is the largest load of the session.
+    pub(super) fn start(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
+        self.launch(load)?;
+        let warm_up = self.warm_up(std::slice::from_ref(load), warm_up::TOLERANCE);
+        warm_up.map(drop).context("the brokers' warm-up did not finish")
+    }
+
+    /// Starts the brokers without a warm-up.
+    pub(super) fn launch(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
         let target = if let Some(launcher) = &mut self.launcher {
             let target = launcher.start(&mut self.args, settled, &self.out, &self.stop)?;
             self.access = access(&self.args, &self.file)?.0;
@@ -233,9 +253,6 @@ impl BenchSession {
         self.broker.journal_fill_wait_s = fill.map(|fill| fill.waited.as_secs_f64());
         self.broker.journal_unfilled_bytes = fill.map(|fill| fill.unfilled_bytes);
 
-        let is_cold =
-            self.warm_up_brokers(&target, settled).context("the brokers' warm-up did not finish")?;
-        self.broker.cold_jvm = is_cold || self.args.broker_cold_jvm;
         self.target = Some(target);
         Ok(())
     }
@@ -249,31 +266,85 @@ impl BenchSession {
         }
     }
 
-    /// Returns whether the brokers are JVMs that are still cold afterwards.
-    fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<bool> {
-        let (name, mut number) = (&self.broker.name, 0);
-        let steps = warm_up::in_steps(name, self.broker_warm_up(), warm_up::TOLERANCE, |duration| {
+    /// Warms up the brokers that [`BenchSession::launch`] has started for `loads`.
+    pub(super) fn warm_up(&mut self, loads: &[ResolvedLoad], tolerance: f64) -> anyhow::Result<BrokerWarmUp> {
+        let definition = self.definition();
+        let plan = WarmUpPlan {
+            broker: &self.broker.name,
+            jvm: definition.filter(|definition| definition.warm.at_least.is_some()),
+            time: self.broker_warm_up(),
+            tolerance,
+            workers: self.args.ssh.hosts.len(),
+        };
+
+        let mut number = 0;
+        let steps = plan.run(loads, |options| {
             number += 1;
-            let mut round = warm_up_load(measured, duration, format!("ringlog-warm-up-{number}"))?;
-            (round.plan.brokers, round.plan.access) = (self.brokers.clone(), self.access.clone());
-            round.plan.threads = measured.plan.threads;
-
-            let outcome = self.role.drive(&self.args, &round, &self.stop, &AtomicBool::new(false), &mut drop);
-            target.check(&self.args)?;
-            crate::stop::check_interrupt(&self.stop)?;
-            let Outcome { failure, measured, .. } = outcome?;
-            failure.map_or(Ok(()), Err)?;
-
-            target.delete_topics(&round.plan)?;
-            Ok(Rates::of(0, measured.counts.bytes_in, measured.wall).mb_per_s)
+            self.run_unmeasured(options, format!("ringlog-warm-up-{number}"))
         })?;
 
-        let mut commands = self.launcher.iter().map(|launcher| &launcher.definition.start.command);
-        let is_cold = commands.any(|command| warm_up::is_cold_jvm(command, &steps.mb_per_s, steps.is_warm));
-        if is_cold {
+        self.broker.cold_jvm = definition.is_some_and(|definition| {
+            is_cold_jvm(&definition.start.command, &steps.mb_per_s, steps.is_warm)
+        });
+        if self.broker.cold_jvm {
+            let name = &self.broker.name;
             terminal::note(&format!("note    {name} may still be warming up; use a longer --broker-warmup"));
         }
-        Ok(is_cold)
+        Ok(steps)
+    }
+
+    /// Runs a step of the warm-up on a new `topic`, and returns its throughput in MB/s.
+    fn run_unmeasured(&self, mut options: LoadOptions, topic: String) -> anyhow::Result<f64> {
+        let target = self.target.as_ref().expect("the session was started");
+        let mut bytes_max = warm_up::STEP_BYTES_MAX;
+        if let Some(deployment) = self.deployment() {
+            let free = deployment.await_idle_disks(DIRTY_MAX, Duration::ZERO, &self.stop)?.free_bytes;
+            let copies = options.replication_factor.unwrap_or(1).unsigned_abs().max(1);
+            bytes_max = bytes_max.min(disk::usable_bytes(free) / u64::from(copies));
+        }
+        options.bytes = Some(Bytes(bytes_max));
+
+        let mut load = settle(&options, &LoadOptions::default(), topic);
+        load.plan.brokers.clone_from(&self.brokers);
+        load.plan.access = self.access.clone();
+        load.plan.read_back = false;
+        if !self.role.is_coordinator() {
+            self.place_generator(&mut load);
+        }
+
+        let outcome = self.role.drive(&self.args, &load, &self.stop, &AtomicBool::new(false), &mut drop);
+        target.check(&self.args)?;
+        crate::stop::check_interrupt(&self.stop)?;
+        target.delete_topics(&load.plan)?;
+
+        let Outcome { failure, measured, .. } = outcome?;
+        failure.map_or(Ok(()), Err)?;
+        Ok(Rates::of(0, measured.counts.bytes_in, measured.wall).mb_per_s)
+    }
+
+    fn definition(&self) -> Option<&BrokerDefinition> {
+        self.launcher.as_ref().map(|launcher| &launcher.definition)
+    }
+
+    fn deployment(&self) -> Option<&Deployment> {
+        self.launcher.as_ref()?.deployment()
+    }
+
+    /// Returns the temporary cluster, if it is running.
+    pub(super) fn running(&self) -> Option<&RunningCluster> {
+        match &self.target {
+            Some(Target::Temporary { cluster, .. }) => Some(cluster),
+            _ => None,
+        }
+    }
+
+    pub(super) fn args(&self) -> &BenchArgs {
+        &self.args
+    }
+
+    /// Lets the session run loads again after a failure has stopped it.
+    pub(super) fn clear_stop(&self) {
+        self.stop.store(false, Ordering::Relaxed);
     }
 
     /// Describes the run on standard error.
@@ -312,19 +383,30 @@ impl BenchSession {
     pub(super) fn measure(
         &mut self,
         knobs: &LoadOptions,
-        mut settled: ResolvedLoad,
+        settled: ResolvedLoad,
         name: Option<&str>,
     ) -> anyhow::Result<(Run, Outcome)> {
-        let target = self.target.as_mut().expect("the session was started");
-        settled.plan.brokers.clone_from(&self.brokers);
-        settled.plan.access = self.access.clone();
         let (run_id, dir) = match name {
             Some(name) => (format!("{}-{name}", self.run_id), self.out.join(name)),
             None => (self.run_id.clone(), self.out.clone()),
         };
+        self.measure_into(&BenchArgs { knobs: knobs.clone(), ..self.args.clone() }, settled, &run_id, &dir)
+    }
+
+    /// Like [`BenchSession::measure`], with the run's own arguments and directory.
+    pub(super) fn measure_into(
+        &mut self,
+        args: &BenchArgs,
+        mut settled: ResolvedLoad,
+        run_id: &str,
+        dir: &Path,
+    ) -> anyhow::Result<(Run, Outcome)> {
+        let target = self.target.as_mut().expect("the session was started");
+        settled.plan.brokers.clone_from(&self.brokers);
+        settled.plan.access = self.access.clone();
         let owns_topics = AtomicBool::new(false);
         let load = Measurement {
-            args: &BenchArgs { knobs: knobs.clone(), ..self.args.clone() },
+            args,
             settled: &settled,
             role: &self.role,
             machine: &self.machine,
@@ -333,13 +415,13 @@ impl BenchSession {
             metrics: self.metrics.as_ref(),
             stop: &self.stop,
             owns_topics: &owns_topics,
-            run_id: &run_id,
-            dir: &dir,
+            run_id,
+            dir,
         };
         // Write the report before cleaning up, because cleanup can outlast the grace period between SIGTERM and
         // SIGKILL.
         let measured = load.run(target).and_then(|(run, outcome)| {
-            measurement::save(&self.role, &run, &outcome, &dir).map(|()| (run, outcome))
+            measurement::save(&self.role, &run, &outcome, dir).map(|()| (run, outcome))
         });
         target.check(&self.args)?;
         // Add all known brokers for the topic deletion, because the bootstrap broker may have failed during the run.
@@ -415,13 +497,5 @@ fn measured_before(file: &Path) -> anyhow::Result<WarmWindow> {
     let refuse = |what: String| exit::UsageError::new(format!("--warmup-like {}: {what}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|e| refuse(e.to_string()))?;
     let report: RunReport = serde_json::from_str(&text).map_err(|e| refuse(e.to_string()))?;
-    let (made, read) = (&report.throughput, report.throughput_read.as_ref());
-    let length = read.map_or(made.wall_s, |read| read.wall_s.max(made.wall_s));
-    Ok(WarmWindow {
-        start: Duration::ZERO,
-        length: Duration::try_from_secs_f64(length).map_err(|e| refuse(e.to_string()))?,
-        records: made.records + read.map_or(0, |read| read.records),
-        bytes: made.bytes + read.map_or(0, |read| read.bytes),
-        p50_ns: report.produce.response_us.and_then(|us| us.p50).map(|us| (us * 1e3) as u64),
-    })
+    Ok(warm_up::measured_window(&report).map_err(|e| refuse(e.to_string()))?)
 }

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use clap::{Args, Command, FromArgMatches};
+use clap::FromArgMatches;
 use client::security::secrets::redacted;
 
 use super::BenchArgs;
 use super::experiment::{Parameter, core_count};
-use super::load_options::{LoadOptions, PACES};
+use super::load_options::LoadOptions;
 use super::quantity::SettingArg;
 use crate::exit::UsageError;
 use crate::topology::picked_cores;
@@ -103,19 +103,15 @@ impl SideOverrides {
     /// If a value is invalid, or a setting cannot be applied to this side's broker.
     pub(super) fn of(&self, load: &BenchArgs, known: BrokerSettingChecks) -> anyhow::Result<BenchArgs> {
         let mut args = load.clone();
-        if self.load.iter().any(|(name, _)| PACES.contains(&name.as_str())) {
-            args.knobs = args.knobs.unpaced();
-        }
-        let flags = self.load.iter().map(|(name, value)| format!("--{name}={value}"));
-        let matches = knobs_command().try_get_matches_from(std::iter::once("side".to_string()).chain(flags));
+        let flags: Vec<String> = self.load.iter().map(|(name, value)| format!("--{name}={value}")).collect();
         let first = |e: clap::Error| e.to_string().lines().next().unwrap_or_default().replace("error: ", "");
-        let matches = matches.map_err(|e| UsageError::new(first(e)))?;
+        let matches = LoadOptions::matches(&flags).map_err(|e| UsageError::new(first(e)))?;
         // Topic profiles normally override flags. Remove the keys that this side sets from the profiles, so that its
         // settings apply to every topic.
         let overrides = LoadOptions::from_arg_matches(&matches)?;
         args.knobs.topic_profile =
             args.knobs.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
-        args.knobs.update_from_arg_matches(&matches)?;
+        args.knobs.override_with(&matches)?;
         args.knobs.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
         args.knobs.topic_config.extend(self.topic.iter().cloned());
         args.set.extend(self.broker.iter().cloned());
@@ -189,10 +185,6 @@ impl SideOverrides {
         args.broker_binary = self.binary.clone().or(args.broker_binary.take());
         Ok(())
     }
-}
-
-fn knobs_command() -> Command {
-    LoadOptions::augment_args(Command::new("side").no_binary_name(false))
 }
 
 fn is_address(word: &str) -> bool {

@@ -203,7 +203,8 @@ impl Target {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.pid()).collect(),
             Target::Foreign { pids, .. } => pids.iter().copied().collect(),
-            Target::Null(_) | Target::Temporary { .. } => Vec::new(),
+            Target::Temporary { cluster, .. } => cluster.local_pids(),
+            Target::Null(_) => Vec::new(),
         }
     }
 

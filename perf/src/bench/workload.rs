@@ -92,6 +92,16 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     for note in client_config::merge(args, &mut file).map_err(UsageError::because)? {
         eprintln!("note    {note}");
     }
+    check_options(flags, &file)?;
+    adapt_topic_profiles(args, &mut file)?;
+    if flags.existing_topic.or(file.existing_topic) == Some(true) {
+        check_existing_topic(args, &file)?;
+    }
+    Ok(file)
+}
+
+/// Refuses flags that need a group protocol which the load does not use.
+pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::Result<()> {
     let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
     let property = file.properties.as_ref().and_then(|options| options.group_protocol);
     let protocol = flags.group_protocol.or(property).or(file.group_protocol);
@@ -108,11 +118,7 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
             "--processing-time, --max-poll-records and --release-fraction require --group-protocol share"
         ));
     }
-    adapt_topic_profiles(args, &mut file)?;
-    if flags.existing_topic.or(file.existing_topic) == Some(true) {
-        check_existing_topic(args, &file)?;
-    }
-    Ok(file)
+    Ok(())
 }
 
 fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), UsageError> {

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use client::address::broker_address;
 use client::security::secrets::redacted;
 
-use super::clients::{self, TypedClientSettings};
+use super::client_settings::TypedClientSettings;
 use crate::bench::quantity::{DurationArg, SettingArg};
-use crate::bench::{Variation, shell_quoted};
+use crate::bench::{Variation, load_options, shell_quoted};
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::topology::CpuTopology;
 use crate::{default_dirs, topology};
@@ -34,10 +34,10 @@ pub struct VersusArgs {
     pub workload: Vec<String>,
     /// Kafka driver file for OpenMessaging Benchmark workloads
     #[arg(long, value_name = "FILE", requires = "workload")]
-    pub driver: Option<String>,
+    pub driver: Option<PathBuf>,
     /// Records per second, instead of the workload's rate; 0 sends as fast as the broker responds
-    #[arg(long, value_name = "N")]
-    pub rate: Option<String>,
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = load_options::rate)]
+    pub rate: Option<f64>,
     /// Repeat each scenario for each value of a load option, a topic or broker setting, `cores` or Ringlog's `binary`;
     /// our:NAME or their:NAME varies a broker setting of one system
     #[arg(long, value_name = "NAME=V1,V2,…")]
@@ -188,13 +188,15 @@ impl VersusArgs {
     pub(super) fn command_line(&self, row: Option<&str>) -> String {
         let path = |path: &Option<PathBuf>| texts(path.as_ref().map(|path| path.display()));
         let options = [
+            ("--command-config", path(&self.clients.0.command_config)),
+            ("--command-property", self.clients.0.properties.clone()),
             ("--lab", path(&self.lab)),
             ("--suite", path(&self.suite)),
             ("--workload", self.workloads()),
-            ("--driver", texts(&self.driver)),
+            ("--driver", path(&self.driver)),
             ("--row", row.map_or_else(|| self.row.clone(), |row| texts([row]))),
             ("--vary", texts(&self.vary)),
-            ("--rate", texts(&self.rate)),
+            ("--rate", texts(self.rate)),
             ("--duration", texts(self.duration)),
             ("--warmup", texts(self.warmup)),
             ("--broker-warmup", texts(self.broker_warmup)),
@@ -221,7 +223,6 @@ impl VersusArgs {
         ];
         let mut words = texts(["ringlog", "bench", "versus", &self.peer]);
         words.extend(self.ssh.flags());
-        words.extend(clients::flags(&self.clients.0));
         for (flag, values) in options {
             words.extend(values.into_iter().flat_map(|value| [flag.to_string(), value]));
         }

@@ -1,17 +1,19 @@
 //! Everything that defines a comparison: its systems, rules and rows.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 
 use super::args::VersusArgs;
 use super::document::Side;
-use super::loads::{self, BrokerLoad, ResolvedRow, RowResolver};
+use super::loads::{BrokerLoad, ResolvedRow, RowResolver};
+use super::options::override_load;
 use super::suite::{Row, Suite};
 use super::system::{self, Systems};
 use super::workload_rows;
 use crate::bench::experiment::Parameter;
+use crate::bench::load_options::LoadOptions;
 use crate::exit::UsageError;
 
 /// A validated comparison.
@@ -22,8 +24,6 @@ pub(super) struct ComparisonPlan {
     pub(super) systems: Systems,
     /// The selected rows.
     pub(super) rows: Vec<ResolvedRow>,
-    /// The lab's directory of workloads.
-    pub(super) workloads: PathBuf,
 }
 
 impl ComparisonPlan {
@@ -35,15 +35,15 @@ impl ComparisonPlan {
     ) -> anyhow::Result<ComparisonPlan> {
         let suite = Suite::read_with(lab, args.suite.as_deref()).map_err(UsageError::because)?;
         let systems = system::read(&args, &lab.join("peers"))?;
-        let mut plan =
-            ComparisonPlan { args, suite, systems, rows: Vec::new(), workloads: lab.join("workloads") };
-        plan.resolve_rows(is_topic_setting).map_err(UsageError::because)?;
+        let mut plan = ComparisonPlan { args, suite, systems, rows: Vec::new() };
+        plan.resolve_rows(&lab.join("workloads"), is_topic_setting).map_err(UsageError::because)?;
         Ok(plan)
     }
 
-    fn resolve_rows(&mut self, is_topic_setting: fn(&str) -> bool) -> anyhow::Result<()> {
-        let ComparisonPlan { args, suite, systems, rows, workloads } = self;
-        loads::check_load_flags(&args.load_flags)?;
+    fn resolve_rows(&mut self, workloads: &Path, is_topic_setting: fn(&str) -> bool) -> anyhow::Result<()> {
+        let ComparisonPlan { args, suite, systems, rows } = self;
+        override_load(&mut LoadOptions::default(), &args.load_flags)
+            .context("only load options of `ringlog bench` may follow --")?;
         let named = args.workloads();
         if !named.is_empty() {
             workload_rows::replace_rows(suite, &named, &systems[&Side::Theirs].definition)?;
@@ -98,7 +98,8 @@ impl ComparisonPlan {
                 self.args.broker_cores()
             ));
         }
-        let has_shared = super::clients::connection(&self.args, None).is_ok_and(|shared| shared.is_given());
+        let has_shared =
+            super::client_settings::connection(&self.args, None).is_ok_and(|shared| shared.is_given());
         if has_shared && self.args.starts_brokers() {
             notes.insert(
                 "connection settings in --command-config and -X apply only to --our-brokers and --their-brokers"
@@ -214,7 +215,7 @@ mod tests {
     fn a_row_on_one_local_broker_is_idempotent_only_if_its_load_asks_for_it() {
         let disables = |selection: &str| {
             let plan = ComparisonPlan::parse(&format!("kafka {selection}")).unwrap();
-            plan.rows[0].ours.flags.join(" ").contains("--idempotence false")
+            plan.rows[0].ours.run.options.idempotence == Some(false)
         };
         assert_eq!(
             ["--row depth1", "--row transactions", "--workload depth1"].map(disables),
@@ -284,7 +285,7 @@ mod tests {
             ("--workload typical --workload typical", "two workloads"),
             ("--hosts d", "add --broker-hosts"),
             ("--broker-hosts a --hosts d,e --workload fetch-hot", "run on one host"),
-            ("--rate fast", "records per second"),
+            ("-- --rate fast", "records per second"),
             ("--row depth1-flushed -- --promise relaxed", "use --workload"),
             ("--vary cores=1,2 --broker-cores 0", "--broker-cores"),
             ("--vary partitions=1,many", "many"),

@@ -68,8 +68,8 @@ fn start_seconds(load: &BrokerLoad, systems: &Systems) -> f64 {
         _ if system.existing.is_some() => 0.0,
         Kind::Footprint => START_S + super::footprint::IDLE.as_secs_f64(),
         Kind::Load => {
-            let rehearsal = system.rehearsal(load.plan.duration);
-            START_S + system.definition.warm.at_least.map_or(rehearsal, |time| time.0).as_secs_f64()
+            let warm_up = system.warm_up(load.plan.duration).or(system.definition.warm.at_least);
+            START_S + warm_up.map_or(0.0, |time| time.0.as_secs_f64())
         }
     }
 }
@@ -77,7 +77,7 @@ fn start_seconds(load: &BrokerLoad, systems: &Systems) -> f64 {
 fn run_seconds(load: &BrokerLoad) -> f64 {
     let plan = &load.plan;
     let warm_up = plan.warm_rule.as_ref().map_or(plan.warm_up, |rule| 2 * rule.window);
-    let floors = if load.flags.iter().any(|flag| flag == "--floors") { FLOORS_S } else { 0.0 };
+    let floors = if load.run.floors.is_some() { FLOORS_S } else { 0.0 };
     let calibration = if matches!(plan.pace, Pace::OfMax { .. }) { CALIBRATION.as_secs_f64() } else { 0.0 };
     let preload = plan.preload_bytes as f64 / PRELOAD_BYTES_PER_S;
     (plan.duration + warm_up).as_secs_f64() + floors + calibration + preload + OVERHEAD_S

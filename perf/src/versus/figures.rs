@@ -2,36 +2,46 @@
 
 use std::collections::BTreeMap;
 
+use report::RunReport;
 pub(super) use report::versus::result::result;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::document::{ResultDocument, SlotDocument};
+use super::footprint::Footprint;
 use super::suite::Suite;
 
-/// Extracts the named metrics from one report.
-pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
+/// Extracts the named metrics from one run.
+pub(super) fn values(
+    suite: &Suite,
+    figures: &[String],
+    report: &RunReport,
+    footprint: Option<Footprint>,
+) -> BTreeMap<String, Option<f64>> {
+    // A suite names each figure by its path in the JSON form of the report, or among these derived values.
+    let saved = json!(report);
     let derived = json!({
         "throughput_delivered": { "mb_per_s": delivered_mb_per_s(report) },
         "broker": { "cpu_seconds": remote_cpu_seconds(report) },
-        "throughput": { "bytes": report["throughput"]["bytes"] },
+        "throughput": { "bytes": report.throughput.bytes },
+        "footprint": footprint,
     });
+
     let of = |name: &String| {
-        let figure = lab.figure.get(name)?;
-        Some((name.clone(), figure.of(report).or_else(|| figure.of(&derived))))
+        let figure = suite.figure.get(name)?;
+        Some((name.clone(), figure.of(&saved).or_else(|| figure.of(&derived))))
     };
     figures.iter().filter_map(of).collect()
 }
 
 /// The CPU time that the brokers of an existing cluster report, if all of them do.
-fn remote_cpu_seconds(report: &Value) -> Option<f64> {
-    let brokers = report["remote"]["brokers"].as_array().filter(|brokers| !brokers.is_empty())?;
-    brokers.iter().map(|broker| broker["cpu_seconds"].as_f64()).sum()
+fn remote_cpu_seconds(report: &RunReport) -> Option<f64> {
+    let cluster = report.remote.as_ref().filter(|cluster| !cluster.brokers.is_empty())?;
+    cluster.brokers.iter().map(|broker| broker.cpu_seconds).sum()
 }
 
 /// The produce throughput that one consumer group kept up with, or `None` without consumers.
-fn delivered_mb_per_s(report: &Value) -> Option<f64> {
-    let rate = |key: &str| report[key]["mb_per_s"].as_f64();
-    Some(rate("throughput")?.min(rate("throughput_read")?))
+fn delivered_mb_per_s(report: &RunReport) -> Option<f64> {
+    Some(report.throughput.mb_per_s.min(report.throughput_read?.mb_per_s))
 }
 
 /// Compares each of the named metrics over all pairs.
@@ -49,7 +59,8 @@ mod tests {
     use crate::judge::Reason;
     use crate::report::backlog::BacklogGrowth;
     use crate::report::data::Arrivals;
-    use crate::report::json::RunReport;
+    use crate::report::json::Rates;
+    use crate::report::sample;
     use crate::report::sample_sweep::SampleSystem;
 
     /// Whether latency, CPU time and another figure get a factor if the other side's run at `rate` has `change`.
@@ -183,9 +194,14 @@ mod tests {
     fn an_existing_cluster_has_a_cpu_figure_if_every_broker_reports_its_time() {
         let suite = Suite::read_with(env!("CARGO_MANIFEST_DIR").as_ref(), None).unwrap();
         let cpu = |second: Option<f64>| {
-            let brokers = json!([{ "cpu_seconds": 1.0 }, { "cpu_seconds": second }]);
-            let report = json!({ "throughput": { "bytes": 2e9 }, "remote": { "brokers": brokers } });
-            values(&suite, &["cpu".to_string()], &report)["cpu"]
+            let mut report = crate::report::sample_distributed::run(7).document;
+            report.broker.cpu_seconds = None;
+            report.throughput.bytes = 2_000_000_000;
+            let brokers = &mut report.remote.as_mut().unwrap().brokers;
+            brokers.truncate(2);
+            brokers[0].cpu_seconds = Some(1.0);
+            brokers[1].cpu_seconds = second;
+            values(&suite, &["cpu".to_string()], &report, None)["cpu"]
         };
         assert_eq!([Some(5.0), None].map(cpu), [Some(3.0), None]);
     }
@@ -195,9 +211,10 @@ mod tests {
         let mut lab = lab();
         lab.figure.get_mut("share").unwrap().path = "throughput_delivered.mb_per_s".to_string();
         for (read, delivered) in [(Some(60.0), Some(60.0)), (Some(120.0), Some(100.0)), (None, None)] {
-            let report =
-                json!({ "throughput": { "mb_per_s": 100.0 }, "throughput_read": { "mb_per_s": read } });
-            assert_eq!(values(&lab, &["share".to_string()], &report)["share"], delivered);
+            let mut report = sample::run(7).document;
+            report.throughput.mb_per_s = 100.0;
+            report.throughput_read = read.map(|mb_per_s| Rates { mb_per_s, ..report.throughput });
+            assert_eq!(values(&lab, &["share".to_string()], &report, None)["share"], delivered);
         }
     }
 

@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use client::security::secrets::redacted;
-use load::plan::{Pace, Plan, Slice, Worker};
+use load::plan::{Pace, Plan, Slice, TopicDurability, Worker};
 
 use super::args::{VersusArgs, texts};
 use super::document::{Side, SideDocument};
+use super::options::{RowOptions, override_load};
 use super::suite::{Kind, Row, Suite};
 use super::system::Systems;
-use super::{clients, flags};
-use crate::bench::experiment::{Parameter, core_count, first_cpus};
+use crate::bench::experiment::{Parameter, VariantLoad, core_count, first_cpus};
 use crate::bench::load_options::LoadOptions;
-use crate::bench::quantity::{DurationArg, SettingArg};
+use crate::bench::quantity::{DurationArg, SettingArg, ThreadsArg};
 use crate::bench::resolve::settle;
-use crate::bench::{Bench, BenchArgs, client_config, disk, omb, workload};
+use crate::bench::{BenchArgs, client_config, describe, disk, omb, workload};
 use crate::deploy::Mode;
+use crate::report::data::Origin;
 use crate::topology::{parse_cpus, picked_cores};
 
 /// Default measurement duration of a suite's rows.
@@ -38,6 +39,7 @@ pub(super) struct ClusterKey {
     pub(super) kind: Kind,
     pub(super) nodes: usize,
     pub(super) settings: Vec<String>,
+    pub(super) tls: bool,
     /// The CPUs and the Ringlog binary that `--vary` selects.
     pub(super) cores: Option<String>,
     pub(super) binary: Option<PathBuf>,
@@ -48,12 +50,9 @@ pub(super) struct ClusterKey {
 pub(super) struct BrokerLoad {
     pub(super) cluster: ClusterKey,
     pub(super) document: SideDocument,
-    pub(super) workload: PathBuf,
-    /// Every `ringlog bench` flag that shapes the load, except `--workload`.
-    pub(super) flags: Vec<String>,
-    /// The plan that the workload and the flags result in.
+    pub(super) run: VariantLoad,
+    /// The plan that `run` results in.
     pub(super) plan: Plan,
-    pub(super) tls: bool,
     /// Whether the load may run before it is measured.
     pub(super) warm: bool,
     /// Whether the load is stopped when it has written as much as the disk has free.
@@ -116,15 +115,17 @@ impl RowResolver<'_> {
             system.definition.mode(word).ok_or_else(|| format!("{} offers no {word} mode", system.title()))
         };
         let our_mode = mode(Side::Ours, &row.ours).map_err(anyhow::Error::msg)?;
-        let our_flags = flags::merged(&row.flags, &row.ours_flags);
-        let ours = self.load(row, Side::Ours, our_mode, &row.workload, &our_flags)?;
+        let our_options = self.given_options(row, &[&row.flags, &row.ours_flags])?;
+        let ours = self.load(row, Side::Ours, our_mode, &row.workload, our_options)?;
+
         let (side, word, workload, flags) = match &row.beside {
             Some(beside) => (Side::Ours, &*beside.mode, beside.workload.as_ref(), &beside.flags),
             None => (Side::Theirs, row.theirs.as_deref().unwrap_or_default(), None, &row.flags),
         };
         let theirs = match mode(side, word) {
             Ok(mode) => {
-                let theirs = self.load(row, side, mode, workload.unwrap_or(&row.workload), flags)?;
+                let options = self.given_options(row, &[flags])?;
+                let theirs = self.load(row, side, mode, workload.unwrap_or(&row.workload), options)?;
                 self.obstacle(&ours).or_else(|| self.obstacle(&theirs)).map_or(Ok(theirs), Err)
             }
             Err(reason) => Err(reason),
@@ -140,7 +141,7 @@ impl RowResolver<'_> {
             Some("memory and startup time are measured only for brokers on this machine".to_string())
         } else if system.existing.is_some() {
             None
-        } else if load.tls && system.definition.start.tls.is_empty() {
+        } else if load.cluster.tls && system.definition.start.tls.is_empty() {
             Some(format!("the definition of {} has no TLS settings", system.title()))
         } else {
             (1..nodes).contains(&hosts).then(|| format!("the row needs {nodes} broker hosts"))
@@ -153,75 +154,51 @@ impl RowResolver<'_> {
         side: Side,
         mode: &Mode,
         name: &str,
-        row_flags: &[String],
+        given: RowOptions,
     ) -> anyhow::Result<BrokerLoad> {
         let system = &self.systems[&side];
-        let workload = self.workload_path(row, name);
-        let given = flags::merged(&self.given_flags(row, row_flags), &clients::load_flags(self.args)?);
-        let options = parse(&given)?;
-        if let Some(vary) = &self.args.vary {
-            vary.check_topic_profiles(&options.knobs)?;
-        }
+        let (mut file, mut notes) = self.read_workload(row, name, &given)?;
+        let RowOptions { load: mut options, floors, share_of_limit, .. } = given;
 
-        let (mut file, mut notes) = read_workload(&workload, &options)?;
-        let (security, apply_properties) = (self.args.clients.0.clone(), self.args.apply_properties);
-        notes.extend(client_config::merge(
-            &BenchArgs { security, apply_properties, ..options.clone() },
-            &mut file,
-        )?);
-
-        let asked = settle(&options.knobs, &file, String::new());
+        let asked = settle(&options, &file, String::new());
         ensure!(!asked.plan.existing_topic, "a comparison creates its own topics; remove existing-topic");
         ensure!(!asked.kill_one, "a comparison does not kill brokers; remove kill-one");
 
         let hosts = Some(self.args.ssh.broker_hosts.len()).filter(|hosts| *hosts > 0);
-        let started = options.knobs.nodes.or(row.nodes).or(hosts).unwrap_or(asked.nodes);
+        let started = options.nodes.take().or(row.nodes).or(hosts).unwrap_or(asked.nodes);
         ensure!(started > 0, "nodes must be at least 1");
         let brokers = |side| self.systems[&side].existing.as_ref().map_or(started, |it| it.broker_count);
-        let replication = replication_flags(&asked.plan, [Side::Ours, Side::Theirs].map(brokers))?;
-        let shown = flags::merged(&flags::without(&given, &["nodes"]), &replication);
-
-        let mut topic = system.definition.topic.clone();
-        topic.extend(mode.topic.clone());
-        let mut implied = self.default_flags(row, &options.knobs, &file, started);
-        implied.extend(
-            topic.iter().flat_map(|(name, value)| texts(["--topic-config", &format!("{name}={value}")])),
-        );
-        let mut flags = flags::merged(&implied, &shown);
-        // Neither the load nor the brokers' defaults may contradict the row's durability mode.
-        let sets_flush = topic_setting(&asked.plan, "flush.messages")
-            .is_some_and(|messages| row.is_user_workload || (messages == "1") != mode.flushed);
-        let typed_flush = self.typed_flush_messages(row)?;
-        ensure!(
-            typed_flush.as_deref().is_none_or(|messages| (messages == "1") == mode.flushed),
-            "this row sets its own durability; use --workload to choose another"
-        );
-        if sets_flush && typed_flush.is_none() {
-            notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
-        }
-        let settings = self.settings(row, side, &file, &mut notes);
         let mut cluster = ClusterKey {
             system: side,
             kind: row.kind,
             nodes: brokers(side),
-            settings,
+            settings: self.settings(row, side, &file, &mut notes),
+            tls: options.tls.or(file.tls) == Some(true),
             cores: None,
             binary: None,
         };
-        let variant = self.vary_cluster(row, &mut cluster)?;
-        let settings = cluster.settings.clone();
-        let has_own_defaults =
-            system.existing.is_some() || settings.iter().any(|setting| setting.contains("log.flush."));
-        if sets_flush || (mode.topic.is_empty() && has_own_defaults) {
-            flags = flags::without(&flags, &["promise", "relaxed"]);
-            flags.extend(match typed_flush {
-                _ if mode.flushed => texts(["--promise", "durable"]),
-                Some(messages) => vec![format!("--relaxed={messages}")],
-                None => texts(["--promise", "relaxed"]),
-            });
+        let varied = self.vary_cluster(row, &mut cluster)?;
+
+        // The cluster now has the workload's number of brokers and their settings.
+        file.nodes = None;
+        file.broker_config.clear();
+
+        set_replication(&mut options, &asked.plan, [Side::Ours, Side::Theirs].map(brokers))?;
+        let shown = VariantLoad { options, workload: file, floors, share_of_limit };
+        let mut run = shown.clone();
+        self.set_defaults(row, &mut run.options, &run.workload, started);
+        if system.existing.is_none() && self.args.has_local_brokers() && started > 1 {
+            run.options.nodes = Some(started);
         }
-        let knobs = LoadOptions { prefer_idempotence: true, ..parse(&flags)?.knobs };
-        let plan = settle(&knobs, &file, "ringlog-bench".to_string()).plan;
+
+        let mut topic = system.definition.topic.clone();
+        topic.extend(mode.topic.clone());
+        topic.iter().for_each(|(name, value)| run.options.default_topic_config(name, value));
+        if self.enforce_durability(row, mode, &cluster, &asked.plan, &mut run.options)? {
+            notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
+        }
+
+        let plan = settle(&run.options, &run.workload, "ringlog-bench".to_string()).plan;
         let slice = Slice { index: 0, count: self.args.ssh.hosts.len().max(1) };
         let worker = Worker { slice, run_id: 0, start_unix_ms: None, clock_offset_ns: 0 };
         Plan { worker: (slice.count > 1).then_some(worker), ..plan.clone() }.check()?;
@@ -232,33 +209,87 @@ impl RowResolver<'_> {
             flushed: Some(mode.flushed),
             meaning: mode.meaning.clone(),
             workload: name.to_string(),
-            flags: shown,
+            flags: describe_options(&shown),
             topic,
-            nodes: Some(brokers(side)),
-            settings: settings.iter().map(|setting| redacted(setting)).collect(),
+            nodes: Some(cluster.nodes),
+            settings: cluster.settings.iter().map(|setting| redacted(setting)).collect(),
         };
-        let checksum = crc32c::crc32c(format!("{file:?}").as_bytes());
         Ok(BrokerLoad {
-            identity: format!(
-                "{} {}, {}, {:?}, {} nodes, workload {checksum:08x} {} {}{variant}",
-                side.word(),
-                document.broker,
-                mode.name,
-                row.kind,
-                brokers(side),
-                flags.join(" "),
-                document.settings.join(" ")
-            ),
-            fills_disk: !(row.is_user_workload && disk::limits_retention(&plan, &settings)),
-            cluster,
-            tls: options.knobs.tls.or(file.tls) == Some(true),
+            identity: identity(&cluster, &document, &run) + &varied,
+            fills_disk: !(row.is_user_workload && disk::limits_retention(&plan, &cluster.settings)),
             warm: row.warm,
+            cluster,
             document,
-            workload,
-            flags,
+            run,
             plan,
             notes,
         })
+    }
+
+    /// Reads a workload and adds the client properties to it. Also returns notes about what does not apply.
+    fn read_workload(
+        &self,
+        row: &Row,
+        name: &str,
+        given: &RowOptions,
+    ) -> anyhow::Result<(LoadOptions, Vec<String>)> {
+        let path = self.workload_path(row, name);
+        let (mut file, mut notes) = if omb::is_omb(&path) {
+            let omb = omb::read(&path, given.driver.as_deref(), None)?;
+            omb.check_payload(&given.load)?;
+            ensure!(
+                !omb.search,
+                "{} searches for a rate; set its producerRate to compare at one",
+                path.display()
+            );
+            (omb.knobs, omb.notes)
+        } else {
+            ensure!(given.driver.is_none(), "--driver requires an OpenMessaging Benchmark workload (YAML)");
+            workload::read_with_notes(&path)?
+        };
+
+        let args = BenchArgs {
+            knobs: given.load.clone(),
+            security: self.args.clients.0.clone(),
+            apply_properties: self.args.apply_properties,
+            ..BenchArgs::default()
+        };
+        notes.extend(client_config::merge(&args, &mut file)?);
+        workload::check_options(&given.load, &file)?;
+
+        // Either side may be an existing cluster, on which only idempotent producers survive a leader change.
+        file.prefer_idempotence = true;
+        Ok((file, notes))
+    }
+
+    /// Keeps both the load and the brokers' defaults from contradicting the row's durability mode. Returns whether
+    /// that overrides the workload.
+    fn enforce_durability(
+        &self,
+        row: &Row,
+        mode: &Mode,
+        cluster: &ClusterKey,
+        asked: &Plan,
+        options: &mut LoadOptions,
+    ) -> anyhow::Result<bool> {
+        let typed = self.typed_flush_messages(row)?;
+        ensure!(
+            typed.as_deref().is_none_or(|messages| (messages == "1") == mode.flushed),
+            "this row sets its own durability; use --workload to choose another"
+        );
+
+        let sets_flush = topic_setting(asked, "flush.messages")
+            .is_some_and(|messages| row.is_user_workload || (messages == "1") != mode.flushed);
+        let has_own_defaults = self.systems[&cluster.system].existing.is_some()
+            || cluster.settings.iter().any(|setting| setting.contains("log.flush."));
+        if sets_flush || (mode.topic.is_empty() && has_own_defaults) {
+            (options.promise, options.relaxed) = match &typed {
+                _ if mode.flushed => (Some(TopicDurability::Durable), None),
+                Some(messages) => (None, Some(messages.parse().context("flush.messages must be a number")?)),
+                None => (Some(TopicDurability::Relaxed), None),
+            };
+        }
+        Ok(sets_flush && typed.is_none())
     }
 
     /// Applies the row's value of `--vary` to a cluster. Returns what that adds to a load's identity besides settings.
@@ -309,33 +340,45 @@ impl RowResolver<'_> {
         let args = self.args;
         let Some(vary) = &args.vary else { return Ok(()) };
 
-        let options = [
-            args.rate.as_ref().map(|rate| format!("--rate={rate}")),
-            args.duration.map(|time| format!("--duration={time}")),
-            args.warmup.map(|time| format!("--warmup={time}")),
-        ];
-        let typed = flags::merged(&texts(options.into_iter().flatten()), &args.load_flags);
+        let mut typed = LoadOptions {
+            rate: args.rate,
+            duration: args.duration,
+            warmup: args.warmup,
+            ..LoadOptions::default()
+        };
+        override_load(&mut typed, &args.load_flags)?;
+
         let settings = match vary.name.split_once(':') {
             Some(("our", _)) => texts(&args.set),
             Some(("their", _)) => texts(&args.their_set),
             _ => texts(args.set.iter().chain(&args.their_set)),
         };
-        Ok(vary.check_not_fixed(&parse(&typed)?.knobs, &settings)?)
+        Ok(vary.check_not_fixed(&typed, &settings)?)
     }
 
-    /// Returns the load options after `--`, with the row's value of `--vary`.
-    fn typed_flags(&self, row: &Row) -> Vec<String> {
-        let varied = match &row.varied {
-            Some((Parameter::LoadOption, name, value)) => Some(format!("--{name}={value}")),
-            Some((Parameter::TopicSetting, name, value)) => Some(format!("--topic-config={name}={value}")),
-            _ => None,
-        };
-        flags::merged(&self.args.load_flags, varied.as_slice())
+    /// Applies the load options after `--`, and then the row's value of `--vary`.
+    fn override_with_typed(&self, row: &Row, options: &mut LoadOptions) -> anyhow::Result<()> {
+        override_load(options, &self.args.load_flags)?;
+
+        match &row.varied {
+            Some((Parameter::LoadOption, name, value)) => {
+                override_load(options, &[format!("--{name}={value}")])?
+            }
+            Some((Parameter::TopicSetting, name, value)) => {
+                options.topic_config.retain(|setting| setting.name != *name);
+                options.default_topic_config(name, value);
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Returns the `flush.messages` that the command line asks for, as with `--promise`.
     pub(super) fn typed_flush_messages(&self, row: &Row) -> anyhow::Result<Option<String>> {
-        let plan = settle(&parse(&self.typed_flags(row))?.knobs, &LoadOptions::default(), String::new()).plan;
+        let mut typed = LoadOptions::default();
+        self.override_with_typed(row, &mut typed)?;
+
+        let plan = settle(&typed, &LoadOptions::default(), String::new()).plan;
         Ok(topic_setting(&plan, "flush.messages").map(str::to_owned))
     }
 
@@ -349,64 +392,70 @@ impl RowResolver<'_> {
         candidates.find(|path| path.is_file()).unwrap_or_else(|| name.into())
     }
 
-    /// Combines the flags of the suite, the row and the command line, in rising precedence.
-    fn given_flags(&self, row: &Row, row_flags: &[String]) -> Vec<String> {
+    /// Combines the options of the suite, the row and the command line, in rising precedence.
+    fn given_options(&self, row: &Row, row_flags: &[&[String]]) -> anyhow::Result<RowOptions> {
         let args = self.args;
-        let options = [
-            ("--driver", args.driver.clone()),
-            ("--rate", args.rate.clone()),
-            ("--warmup", args.warmup.filter(|_| row.warm).map(|time| time.to_string())),
-        ];
-        let options =
-            texts(options.into_iter().filter_map(|(flag, value)| Some([flag.to_string(), value?])).flatten());
-        let typed = self.typed_flags(row);
-        let layers = [row_flags, &options, &typed];
-        let all = layers.iter().fold(self.suite.rule.flags.clone(), |all, layer| flags::merged(&all, layer));
+        let mut options = RowOptions::default();
+        options.override_with(&self.suite.rule.flags)?;
+        for flags in row_flags {
+            options.override_with(flags)?;
+        }
+
+        options.driver = args.driver.clone().or(options.driver);
+        if args.rate.is_some() {
+            options.load = LoadOptions { rate: args.rate, ..options.load.unpaced() };
+        }
+        if row.warm {
+            options.load.warmup = args.warmup.or(options.load.warmup);
+        }
+        self.override_with_typed(row, &mut options.load)?;
+
+        if let Some(vary) = &args.vary {
+            vary.check_topic_profiles(&options.load)?;
+        }
         // This machine's hardware limits say nothing about brokers on other hosts.
-        if args.is_all_local() { all } else { flags::without(&all, &["floors", "share-of-limit"]) }
+        if !args.is_all_local() {
+            options.floors = None;
+            options.share_of_limit = false;
+        }
+        Ok(options)
     }
 
-    /// Returns the flags that apply unless the row or the command line gives them.
-    fn default_flags(&self, row: &Row, given: &LoadOptions, file: &LoadOptions, nodes: usize) -> Vec<String> {
-        let mut all = Vec::new();
-        let mut flag = |name: &str, value: &dyn ToString| all.extend([name.to_string(), value.to_string()]);
-        if let Some(duration) =
-            row.duration.or(self.args.duration).or((!row.is_user_workload).then_some(DURATION))
-        {
-            flag("--duration", &duration);
-        }
+    /// Sets the options that apply unless the row or the command line gives them.
+    fn set_defaults(&self, row: &Row, options: &mut LoadOptions, file: &LoadOptions, nodes: usize) {
         let rule = &self.suite.rule;
-        let has_warm_up = given.warmup.or(file.warmup.filter(|_| row.is_user_workload)).is_some();
+        let duration = row.duration.or(self.args.duration).or((!row.is_user_workload).then_some(DURATION));
+        options.duration = options.duration.or(duration);
+
+        let has_warm_up = options.warmup.or(file.warmup.filter(|_| row.is_user_workload)).is_some();
         if !row.warm {
-            flag("--warmup", &"0s");
+            options.warmup.get_or_insert(DurationArg(Duration::ZERO));
         } else if !has_warm_up && self.args.ssh.hosts.len() > 1 {
             // Several workers need a common start of the measurement.
-            flag("--warmup", &DurationArg(2 * rule.window.0));
+            options.warmup = Some(DurationArg(2 * rule.window.0));
         } else if !has_warm_up {
-            flag("--warmup", &"1s");
-            flag("--warmup-tolerance", &rule.tolerance);
-            flag("--warmup-window", &rule.window);
-            flag("--warmup-max", &rule.warm_max);
+            options.warmup = Some(DurationArg(Duration::from_secs(1)));
+            options.warmup_tolerance.get_or_insert(rule.tolerance);
+            options.warmup_window.get_or_insert(rule.window);
+            options.warmup_max.get_or_insert(rule.warm_max);
         }
+
         if !row.is_user_workload {
-            flag("--bytes", &rule.slot_bytes);
-            // `--brokers` enables idempotence by default, but a row is to match a plain run on one local broker.
+            options.bytes.get_or_insert(rule.slot_bytes);
+
+            // A suite's row is to match a plain run on one local broker, which is not idempotent by default.
             let property = file.properties.as_ref().and_then(|properties| properties.idempotence);
             let is_decided = property.or(file.idempotence).is_some()
-                || given.transactional.or(file.transactional).is_some();
+                || options.transactional.or(file.transactional).is_some();
             if !is_decided && nodes == 1 && self.args.is_all_local() {
-                flag("--idempotence", &false);
+                options.idempotence.get_or_insert(false);
             }
         }
+
         // One generator thread cannot saturate brokers on many CPUs.
-        if self.args.leaves_cpus_to_generator() && given.threads.is_none() && file.threads.is_none() {
-            flag("--threads", &"auto");
+        if self.args.leaves_cpus_to_generator() && file.threads.is_none() {
+            options.threads.get_or_insert(ThreadsArg::Auto);
         }
-        if file.nodes.is_some() {
-            // The comparison starts the brokers, so the run must not.
-            flag("--nodes", &1);
-        }
-        all
     }
 
     /// Returns a system's broker settings, sorted by name, and adds a note about those that it does not get.
@@ -434,7 +483,7 @@ impl RowResolver<'_> {
 }
 
 /// Gives both sides the same replication, because the defaults of their clusters may differ.
-fn replication_flags(plan: &Plan, brokers: [usize; 2]) -> anyhow::Result<Vec<String>> {
+fn set_replication(options: &mut LoadOptions, plan: &Plan, brokers: [usize; 2]) -> anyhow::Result<()> {
     let fewest = brokers[0].min(brokers[1]);
     let replicas = usize::try_from(plan.replication).unwrap_or(fewest.min(REPLICAS));
     ensure!(
@@ -442,47 +491,41 @@ fn replication_flags(plan: &Plan, brokers: [usize; 2]) -> anyhow::Result<Vec<Str
         "replication factor {replicas} needs {replicas} brokers, but a side has {fewest}; add brokers, or append \
          `-- --replication-factor {fewest}`"
     );
-    let mut flags = Vec::new();
+
     if brokers != [1, 1] {
-        flags.extend(["--replication-factor".to_string(), replicas.to_string()]);
+        options.replication_factor = Some(i16::try_from(replicas)?);
     }
     if replicas >= REPLICAS && topic_setting(plan, "min.insync.replicas").is_none() {
-        flags.extend(texts(["--topic-config", "min.insync.replicas=2"]));
+        options.default_topic_config("min.insync.replicas", "2");
     }
-    Ok(flags)
+    Ok(())
 }
 
 fn topic_setting<'a>(plan: &'a Plan, wanted: &str) -> Option<&'a str> {
     plan.topic_configs.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
 }
 
-fn parse(flags: &[String]) -> anyhow::Result<BenchArgs> {
-    // Some flags require these two, which every run has.
-    let fixed = ["bench", "--workload", "unused", "--brokers", "127.0.0.1:1"];
-    Ok(Bench::parse(fixed.into_iter().chain(flags.iter().map(String::as_str))).map_err(|e| brief(&e))?.args)
+/// Lists the options that override a load's workload, in the words of `ringlog bench`.
+fn describe_options(load: &VariantLoad) -> Vec<String> {
+    let resolved = settle(&load.options, &load.workload, String::new());
+    let mut words = describe::args_from(&resolved, |origin| origin == Origin::Flag);
+
+    words.extend(load.floors.is_some().then(|| "--floors".to_owned()));
+    words.extend(load.floors.iter().flatten().map(|file| file.display().to_string()));
+    words.extend(load.share_of_limit.then(|| "--share-of-limit".to_owned()));
+    words
 }
 
-/// Rejects anything after `--` that is not a load option, such as another target or output directory.
-pub(super) fn check_load_flags(flags: &[String]) -> anyhow::Result<()> {
-    let command = <LoadOptions as clap::Args>::augment_args(clap::Command::new("load"));
-    let parsed = command.no_binary_name(true).disable_help_flag(true).try_get_matches_from(flags);
-    parsed.map(drop).map_err(|e| brief(&e)).context("only load options of `ringlog bench` may follow --")
-}
-
-/// Drops the usage text from an error, because it describes another command.
-fn brief(error: &clap::Error) -> anyhow::Error {
-    anyhow!("{}", error.to_string().split("\n\n").next().unwrap_or_default().trim_start_matches("error: "))
-}
-
-fn read_workload(path: &Path, options: &BenchArgs) -> anyhow::Result<(LoadOptions, Vec<String>)> {
-    let driver = options.driver.as_deref();
-    if !omb::is_omb(path) {
-        ensure!(driver.is_none(), "--driver requires an OpenMessaging Benchmark workload (YAML)");
-        return workload::read_with_notes(path);
-    }
-
-    let omb = omb::read(path, driver, None)?;
-    omb.check_payload(&options.knobs)?;
-    ensure!(!omb.search, "{} searches for a rate; set its producerRate to compare at one", path.display());
-    Ok((omb.knobs, omb.notes))
+fn identity(cluster: &ClusterKey, document: &SideDocument, load: &VariantLoad) -> String {
+    let checksum = crc32c::crc32c(format!("{:?}", load.workload).as_bytes());
+    format!(
+        "{} {}, {}, {:?}, {} nodes, workload {checksum:08x} {} {}",
+        cluster.system.word(),
+        document.broker,
+        document.mode,
+        cluster.kind,
+        cluster.nodes,
+        describe_options(load).join(" "),
+        document.settings.join(" ")
+    )
 }

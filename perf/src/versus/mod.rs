@@ -6,14 +6,14 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `args`, `clients` | The command line, and its client properties |
+//! | `args`, `client_settings` | The command line, and its client properties |
 //! | `suite`, `workload_rows` | Rules, metrics and rows, from a file or for `--workload` |
 //! | `system` | The two systems: temporary or existing clusters |
-//! | `loads`, `flags` | Resolves a row into each side's load and broker settings |
+//! | `loads`, `options` | Resolves a row into each side's load and broker settings |
 //! | `comparison` | Reads and validates all of the above |
 //! | `schedule`, `estimate` | The order of the runs, and their duration |
-//! | `harness`, `warm_up` | Starts and warms up one cluster at a time |
-//! | `slot` | Runs one `ringlog bench` process |
+//! | `variants` | Prepares the hosts, and makes each cluster a variant of a [`crate::bench::experiment`] |
+//! | `measure` | Measures one run in that experiment |
 //! | `footprint` | Measures a broker's startup time and memory use |
 //! | `outcome` | A run's entry in its rows |
 //! | `figures` | Extracts metric values |
@@ -30,28 +30,27 @@
 //! - A run that produced a report is never repeated in the same output directory.
 
 mod args;
-mod clients;
+mod client_settings;
 mod comparison;
 mod durability;
 mod estimate;
 mod figures;
 #[cfg(test)]
 mod fixture;
-mod flags;
 mod footprint;
-mod harness;
 #[cfg(test)]
 mod judgement_tests;
 mod loads;
+mod measure;
+mod options;
 mod outcome;
 mod results;
 mod resume;
 mod run;
 mod schedule;
-mod slot;
 mod suite;
 mod system;
-mod warm_up;
+mod variants;
 mod workload_rows;
 
 // ALIAS

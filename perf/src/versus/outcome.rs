@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use load::warm::WarmEnd;
-use serde_json::Value;
 
 pub(super) use super::document::{ENDED_EARLY, FAILED};
 use super::document::{RunConditions, Side, SlotDocument, SlotTime};
 use super::figures;
+use super::footprint::Footprint;
 use super::schedule::ScheduledRun;
 use super::suite::{Row, Suite};
 use crate::deploy::disk_idle::DiskIdleWait;
-use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
+use crate::report::data::{GENERATOR_SHARE_MAX, Verdict};
 use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
 use crate::report::units;
@@ -23,7 +23,8 @@ const COMPLETE_SHARE: f64 = 0.95;
 #[derive(Debug)]
 pub(super) struct RunOutcome {
     pub(super) tries: u32,
-    pub(super) report: Result<Value, String>,
+    pub(super) report: Result<RunReport, String>,
+    pub(super) footprint: Option<Footprint>,
     /// `None` for an existing cluster.
     pub(super) quiet: Option<DiskIdleWait>,
     pub(super) bytes_max: u64,
@@ -60,30 +61,29 @@ impl RunOutcome {
             notes.push(format!("{what} after {:.0} s", quiet.seconds));
         }
         let Ok(report) = &self.report else { return slot };
-        slot.verdict = report["verdict"].as_str().unwrap_or(FAILED).to_string();
-        slot.disturbed = Some(false);
-        slot.values = figures::values(suite, &row.figures, report);
-
-        match serde_json::from_str::<RunReport>(&report.to_string()) {
-            Ok(parsed) => {
-                let judgement = parsed.judgement();
-                slot.disturbed = Some(judgement.has(RunProblem::Disturbed));
-                // Rows that only produce skip the data check on purpose.
-                let problems =
-                    judgement.problems.into_iter().filter(|(kind, _)| *kind != RunProblem::Unchecked);
-                notes.extend(problems.map(|(_, evidence)| evidence));
-                slot.conditions = RunConditions::of(&parsed);
-
-                let paths = row.figures.iter().filter_map(|name| Some(&suite.figure.get(name)?.path));
-                let distributions =
-                    paths.filter_map(|path| Some((path.clone(), parsed.distribution(path, None)?)));
-                if !slot.conditions.noise.is_none() {
-                    slot.conditions.distributions = distributions.collect();
-                }
-            }
-            Err(error) => slot.conditions.monitoring_notes.push(format!("cannot assess the report: {error}")),
+        slot.verdict = match report.verdict {
+            Verdict::Valid => "valid",
+            Verdict::Invalid => "invalid",
+            Verdict::DataCheckFailed => "data_check_failed",
         }
-        slot.warm_up = serde_json::from_value::<WarmUpFacts>(report["warm_up"].clone()).ok();
+        .to_string();
+        slot.values = figures::values(suite, &row.figures, report, self.footprint);
+        slot.conditions = RunConditions::of(report);
+
+        let judgement = report.judgement();
+        slot.disturbed = Some(judgement.has(RunProblem::Disturbed));
+        // Rows that only produce skip the data check on purpose.
+        let problems = judgement.problems.into_iter().filter(|(kind, _)| *kind != RunProblem::Unchecked);
+        notes.extend(problems.map(|(_, evidence)| evidence));
+
+        if !slot.conditions.noise.is_none() {
+            let paths = row.figures.iter().filter_map(|name| Some(&suite.figure.get(name)?.path));
+            let distributions =
+                paths.filter_map(|path| Some((path.clone(), report.distribution(path, None)?)));
+            slot.conditions.distributions = distributions.collect();
+        }
+
+        slot.warm_up.clone_from(&report.warm_up);
         if let Some(warm_up) = slot.warm_up.as_ref().filter(|warm_up| warm_up.end != WarmEnd::Agreed) {
             notes.push(format!(
                 "the warm-up did not stabilise within {} %; {} partitions had no record",
@@ -110,9 +110,9 @@ impl RunOutcome {
 
 /// Returns a note if the run's throughput is so close to the load generator's maximum that the generator may have
 /// been the bottleneck.
-fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
-    let rate = |key: &str| report[key]["mb_per_s"].as_f64().filter(|rate| *rate > 0.0);
-    let share = rate("throughput").or_else(|| rate("throughput_read"))? / ceiling_mb_per_s;
+fn generator_bound(report: &RunReport, ceiling_mb_per_s: f64) -> Option<String> {
+    let moved = report.throughput_read.filter(|_| report.throughput.records == 0);
+    let share = moved.unwrap_or(report.throughput).mb_per_s / ceiling_mb_per_s;
     (share >= GENERATOR_SHARE_MAX).then(|| {
         format!(
             "generator-bound: {:.0} % of the {ceiling_mb_per_s:.0} MB/s that the generator reaches \
@@ -124,18 +124,21 @@ fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::super::comparison::ComparisonPlan;
     use super::super::{marks, schedule};
     use super::*;
+    use crate::report::json::Rates;
+    use crate::report::sample;
 
     #[test]
     fn a_retry_an_early_end_and_unknown_conditions_are_marked_beside_the_figure() {
         let plan = ComparisonPlan::parse("kafka --row depth1").unwrap();
+        let mut report = sample::run(7).document;
+        report.monitoring_notes.push("the ISR could not be read".to_string());
         let outcome = RunOutcome {
             tries: 2,
-            report: Ok(json!({ "verdict": "valid" })),
+            report: Ok(report),
+            footprint: None,
             quiet: None,
             bytes_max: 1 << 30,
             time: SlotTime { measured_s: 2.0, ..SlotTime::default() },
@@ -147,12 +150,19 @@ mod tests {
 
     #[test]
     fn a_run_at_half_the_generators_maximum_is_marked_generator_bound() {
-        let produced = |mb: f64| json!({"throughput": {"mb_per_s": mb}, "throughput_read": null});
-        assert_eq!(generator_bound(&produced(499.0), 1_000.0), None);
-        let said = generator_bound(&produced(500.0), 1_000.0).expect("half of it");
-        assert!(said.contains("50 % of the 1000 MB/s"), "{said}");
-        let read = json!({"throughput": {"mb_per_s": 0.0}, "throughput_read": {"mb_per_s": 900.0}});
-        assert!(generator_bound(&read, 1_000.0).is_some(), "a run that only reads is judged by what it read");
-        assert_eq!(generator_bound(&json!({}), 1_000.0), None);
+        let mut report = sample::run(7).document;
+        report.throughput.mb_per_s = 499.0;
+        assert_eq!(generator_bound(&report, 1_000.0), None);
+
+        report.throughput.mb_per_s = 500.0;
+        let note = generator_bound(&report, 1_000.0).expect("half of it");
+        assert!(note.contains("50 % of the 1000 MB/s"), "{note}");
+
+        report.throughput_read = Some(Rates { mb_per_s: 900.0, ..report.throughput });
+        report.throughput = Rates { records: 0, mb_per_s: 0.0, ..report.throughput };
+        assert!(
+            generator_bound(&report, 1_000.0).is_some(),
+            "a run that only reads is judged by what it read"
+        );
     }
 }

@@ -274,6 +274,7 @@ mod tests {
         let failure = RunOutcome {
             tries: 2,
             report: Err("refused".into()),
+            footprint: None,
             quiet: None,
             bytes_max: 0,
             time: Default::default(),

@@ -51,7 +51,7 @@ impl RecordedInputs {
             ("--broker-cores", args.broker_cores()),
             ("--load-core", texts(generator.0).concat()),
             ("load generator mode", if generator.1 { "sleeping" } else { "spinning" }.to_string()),
-            ("--broker-warmup", texts(theirs.definition.warm.at_least.or(args.broker_warmup)).concat()),
+            ("--broker-warmup", texts(args.broker_warmup.or(theirs.definition.warm.at_least)).concat()),
         ] {
             inputs.require(name, value)?;
         }

@@ -5,20 +5,23 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
-use load::plan::Pace;
+use deploy::topology::parse_cpus;
+use load::floors::cores::Cores;
+use load::plan::{Pace, Plan};
 use text::shell::quoted;
 
 use super::args::{VersusArgs, texts};
 use super::comparison::ComparisonPlan;
 use super::document::{Side, VersusReport};
 use super::estimate::TimeEstimator;
-use super::harness::Harness;
+use super::measure::VersusExperiment;
 use super::outcome::FAILED;
 use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
 use super::suite::Kind;
-use super::{flags, table, workload_rows};
-use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ceiling};
+use super::variants::BrokerHosts;
+use super::{table, workload_rows};
+use crate::bench::{BrokerSettingChecks, builtin, experiment, generator_ceiling};
 use crate::exit;
 use crate::judge::LimitVerdict;
 use crate::report::{calendar, folder, machine, units};
@@ -89,20 +92,20 @@ fn measure<'a>(
     out: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
-    let mut harness = Harness::prepare(plan, out, stop)?;
-    results.set_hosts(harness.hosts())?;
+    let hosts = BrokerHosts::prepare(plan, stop)?;
+    results.set_hosts(hosts.documents(plan))?;
+    let mut runs = remaining(plan, results);
+    let mut experiment = VersusExperiment::open(plan, &hosts, &runs, out, stop)?;
     let ceilings = generator_ceilings(plan, results, stop)?;
-    let (mut runs, mut finished) = (remaining(plan, results), 0);
+
     let planned = runs.len();
-    let (mut estimator, mut needs_new_cluster) = (TimeEstimator::default(), false);
+    let mut finished = 0;
+    let mut estimator = TimeEstimator::default();
 
     let run_next = |results: &mut ComparisonResults<'a>| {
         let Some(on_cluster) = runs.chunk_by(ScheduledRun::shares_cluster).next() else { return Ok(false) };
-        // Stopping can take long, so it happens after the previous run was saved.
-        if needs_new_cluster {
-            harness.stop_cluster();
-        }
-        let (run, is_started) = (&on_cluster[0], harness.is_started());
+        let run = &on_cluster[0];
+        let is_started = experiment.is_started(run);
         eprintln!(
             "run     {} of {}, about {} left: {}, {} {}",
             finished + 1,
@@ -112,20 +115,27 @@ fn measure<'a>(
             run.load.document.broker,
             run.load.document.mode
         );
-        let outcome = harness.measure(on_cluster)?;
+
+        let outcome = experiment.measure(on_cluster)?;
         estimator.record(run.load, &plan.systems, &outcome.time, !is_started);
-        results.set_brokers(&harness.brokers);
+        results.set_brokers(&experiment.brokers);
         results.add(run, &outcome, &ceilings);
 
         let next = remaining(plan, results);
-        needs_new_cluster = !next.first().is_some_and(|next| run.shares_cluster(next));
         print_finished_rows(run, &next, results);
-        (runs, finished) = (next, finished + 1);
+        runs = next;
+        finished += 1;
         Ok(true)
     };
-    experiment::run_all(results, run_next, |results, is_running| {
+    let measured = experiment::run_all(results, run_next, |results, is_running| {
         if remaining(plan, results).len() < planned { results.save(is_running) } else { Ok(()) }
-    })
+    });
+
+    // The results are complete even if a topic remains on an existing cluster.
+    if let Err(error) = experiment.stop() {
+        eprintln!("ringlog: {}", exit::sentence(&error));
+    }
+    measured
 }
 
 fn print_finished_rows(run: &ScheduledRun<'_>, next: &[ScheduledRun<'_>], results: &ComparisonResults<'_>) {
@@ -153,22 +163,23 @@ fn generator_ceilings(
         if (has_fixed_rate && !plan.args.uses_lab_rows())
             || resolved.row.kind != Kind::Load
             || !load.warm
-            || load.tls
-            || load.flags.iter().any(|flag| flag == "--share-of-limit")
+            || load.cluster.tls
+            || load.run.share_of_limit
         {
             continue;
         }
-        let mut line = texts(["bench", "--brokers=127.0.0.1:0", "--broker-cores", &plan.args.broker_cores()]);
-        line.push(format!("--workload={}", load.workload.display()));
-        line.push(
-            plan.args.generator_core().map_or("--unpinned".to_string(), |cpu| format!("--load-core={cpu}")),
-        );
-        line.extend(flags::without(&load.flags, &["topic-config", "replication-factor"]));
-        if !by_load.contains_key(&line) {
+
+        // Rows that differ only in their topic settings have the same maximum.
+        let cpus = Vec::from_iter(plan.args.generator_core());
+        let on_null = Plan { cpus, topic_configs: Vec::new(), replication: -1, ..load.plan.clone() };
+        let key = format!("{on_null:?}");
+        if !by_load.contains_key(&key) {
             check_interrupt(stop)?;
-            by_load.insert(line.clone(), generator_ceiling(&Bench::parse(&line)?.args)?);
+            let server = parse_cpus(&plan.args.broker_cores()).first().copied();
+            by_load
+                .insert(key.clone(), generator_ceiling(&on_null, Cores { server, client: on_null.core() })?);
         }
-        by_row.insert(resolved.row.name.clone(), by_load[&line]);
+        by_row.insert(resolved.row.name.clone(), by_load[&key]);
     }
     Ok(by_row)
 }

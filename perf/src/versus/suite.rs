@@ -36,7 +36,7 @@ pub(super) struct Rule {
     pub(super) dirty_max: Bytes,
     /// Maximum bytes that a run may write, including its warm-up.
     pub(super) slot_bytes: Bytes,
-    /// `ringlog bench` flags for every row. A row's own flags override them.
+    /// Flags for every row, from [`super::options::RowOptions`]. A row's own flags override them.
     #[serde(default)]
     pub(super) flags: Vec<String>,
     /// Broker settings for both systems in every row.
@@ -68,7 +68,7 @@ pub(super) struct Row {
     pub(super) kind: Kind,
     /// Name of a file in `workloads`, without its extension, or a path relative to the `--suite` file.
     pub(super) workload: String,
-    /// Additional `ringlog bench` flags.
+    /// Additional flags.
     #[serde(default)]
     pub(super) flags: Vec<String>,
     /// Additional flags for Ringlog's runs only, such as `--floors`.
@@ -203,7 +203,7 @@ impl Suite {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::Bench;
+    use crate::versus::options::RowOptions;
 
     fn lab() -> Suite {
         Suite::read_with(Path::new(env!("CARGO_MANIFEST_DIR")), None).expect("the lab of this repository")
@@ -220,10 +220,9 @@ mod tests {
             }
         }
         for row in &lab.row {
-            let beside = row.beside.iter().flat_map(|beside| &beside.flags);
-            for flags in [row.flags.iter().chain(&row.ours_flags).collect::<Vec<_>>(), beside.collect()] {
-                let line = std::iter::once("bench").chain(flags.into_iter().map(String::as_str));
-                assert!(Bench::parse(line).is_ok(), "{}", row.name);
+            let beside = row.beside.iter().map(|beside| &beside.flags);
+            for flags in [&row.flags, &row.ours_flags].into_iter().chain(beside) {
+                RowOptions::default().override_with(flags).expect(&row.name);
             }
         }
         let mut names: Vec<&str> = lab.row.iter().map(|row| row.name.as_str()).collect();

@@ -10,8 +10,9 @@ use client::security::SecurityArgs;
 use wire::metadata;
 
 use super::args::{VersusArgs, texts};
-use super::clients;
+use super::client_settings;
 use super::document::Side;
+use crate::bench::quantity::DurationArg;
 use crate::deploy::BrokerDefinition;
 use crate::exit::UsageError;
 use crate::ssh::MonitoredHost;
@@ -20,10 +21,7 @@ use crate::ssh::MonitoredHost;
 const OURS: &str = "ringlog";
 
 /// The longest default warm-up of a broker whose definition has none.
-const REHEARSAL_MAX: Duration = Duration::from_secs(30);
-
-/// The share of a definition's warm-up in which the measured loads run.
-const REHEARSAL_SHARE: f64 = 0.3;
+const WARM_UP_MAX: Duration = Duration::from_secs(30);
 
 /// The system on each side.
 pub(super) type Systems = BTreeMap<Side, ComparedSystem>;
@@ -36,7 +34,7 @@ pub(super) struct ComparedSystem {
     pub(super) settings: Vec<String>,
     pub(super) existing: Option<ExistingCluster>,
     /// The value of `--broker-warmup`.
-    warm_up: Option<Duration>,
+    given_warm_up: Option<DurationArg>,
 }
 
 /// A cluster that the comparison neither starts, stops, configures nor warms up.
@@ -49,14 +47,11 @@ pub(super) struct ExistingCluster {
 }
 
 impl ComparedSystem {
-    /// Returns how long new brokers run the measured loads before a first run of length `run`. A broker without a JVM
-    /// needs this too, because it creates its files under the first load.
-    pub(super) fn rehearsal(&self, run: Duration) -> Duration {
-        match self.definition.warm.at_least {
-            _ if self.existing.is_some() => Duration::ZERO,
-            Some(time) => time.0.mul_f64(REHEARSAL_SHARE),
-            None => self.warm_up.unwrap_or(run.min(REHEARSAL_MAX)),
-        }
+    /// Returns the warm-up of new brokers before a first run of length `run`, unless their definition decides. A broker
+    /// without a JVM needs one too, because it creates its files under the first load.
+    pub(super) fn warm_up(&self, run: Duration) -> Option<DurationArg> {
+        let default = self.definition.warm.at_least.is_none().then_some(DurationArg(run.min(WARM_UP_MAX)));
+        self.given_warm_up.or(default)
     }
 
     /// Returns the name and version for reports.
@@ -77,7 +72,7 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
         UsageError::new("both sides are existing clusters; remove --broker-hosts")
     );
     // Report invalid shared settings even if no cluster uses them.
-    clients::connection(args, None).and_then(|shared| shared.read()).map_err(UsageError::because)?;
+    client_settings::connection(args, None).and_then(|shared| shared.read()).map_err(UsageError::because)?;
 
     let sides = [
         (Side::Ours, OURS, &args.set, &args.our_brokers, &args.our_config, &args.our_hosts),
@@ -95,7 +90,7 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
         let mut definition = BrokerDefinition::read(peers, name).map_err(UsageError::because)?;
         let mut existing = None;
         if let Some(first) = addresses.first() {
-            let security = clients::connection(args, config.as_ref()).map_err(UsageError::because)?;
+            let security = client_settings::connection(args, config.as_ref()).map_err(UsageError::because)?;
             let broker_count = count_brokers(addresses, &security)
                 .with_context(|| format!("cannot use the {} cluster at {first}", definition.title))?;
             // The definition describes the package that a comparison downloads, not the user's cluster.
@@ -104,15 +99,13 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
             (definition.warm.at_least, definition.warm.at_most) = (None, None);
             let (addresses, hosts) = (addresses.clone(), hosts.clone());
             existing = Some(ExistingCluster { addresses, security, hosts, broker_count });
-        } else if definition.warm.at_least.is_some() && args.broker_warmup.is_some() {
-            (definition.warm.at_least, definition.warm.at_most) = (args.broker_warmup, args.broker_warmup);
-        }
-        if existing.is_none() {
+        } else {
             definition.check(1, false, false)?;
         }
 
-        let warm_up = args.broker_warmup.map(|time| time.0);
-        systems.insert(side, ComparedSystem { definition, settings: texts(settings), existing, warm_up });
+        let given_warm_up = args.broker_warmup;
+        systems
+            .insert(side, ComparedSystem { definition, settings: texts(settings), existing, given_warm_up });
     }
     Ok(systems)
 }

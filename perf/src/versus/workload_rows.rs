@@ -172,6 +172,6 @@ mod tests {
     fn the_setup_names_brokers_cpus_and_linger() {
         let plan = ComparisonPlan::parse("kafka --broker-cores 2-5 -- --linger 7ms").unwrap();
         assert_eq!(setup(&plan.rows[0], &plan.args), "each system has 1 broker on 4 CPUs · linger 7ms");
-        assert!(plan.rows[0].ours.flags.join(" ").contains("--threads auto"));
+        assert_eq!(plan.rows[0].ours.run.options.threads, "auto".parse().ok());
     }
 }

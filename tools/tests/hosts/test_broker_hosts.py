@@ -69,7 +69,7 @@ class BrokerHosts(BrokerHostsCase):
 
         for text in (output, comparison["brokers"][1]["about"], (self.out / "index.html").read_text()):
             self.assertRegex(text, r"automatic socket buffers, .*num.replica.fetchers=\d")
-        self.assertIn("replica.socket.receive.buffer.bytes = -1", (self.out / "theirs-1.log").read_text())
+        self.assertIn("replica.socket.receive.buffer.bytes = -1", (self.out / "brokers/theirs/broker-1.log").read_text())
         self.assertRegex(output, r"host +a at .*\d write IOPS")
         self.assertNotIn("doctor failed", output)
         self.assert_only_the_cache_remains()
@@ -103,7 +103,7 @@ class BrokerHosts(BrokerHostsCase):
         self.assertNotIn(secret, output)
         self.assertEqual([it for it in snapshot(self.out) if secret.encode() in (self.out / it).read_bytes()], [])
         for applied in ("num.io.threads = 11", "ssl.truststore.password = [hidden]"):
-            self.assertIn(applied, (self.out / "theirs.log").read_text())
+            self.assertIn(applied, (self.out / "brokers/theirs/broker.log").read_text())
         self.assert_only_the_cache_remains()
 
     def test_kafka_with_tls_in_a_directory_with_non_ascii_text(self):

@@ -195,13 +195,11 @@ fn a_killed_comparison_leaves_no_process_and_resumes_after_its_last_finished_run
     lab(dir);
     let args = ["--workload", "tiny", "--warmup", "2s"];
     let mut running = RunningComparison(command(dir, &args).spawn().expect("the binary runs"), dir);
-    let log = dir.join("out/tiny-flushed/01-theirs/bench.log");
-    wait_for("the second run", || fs::metadata(&log).is_ok_and(|log| log.len() > 0));
-    // A paused load cannot end by itself when it loses its broker.
-    kill_process(processes(dir, "01-theirs")[0], Signal::STOP).expect("the load is running");
+    wait_for("the second run", || dir.join("out/tiny-flushed/01-theirs").exists());
     assert_eq!(processes(dir, "\0serve\0").len(), 1, "the idle system is stopped");
+    assert_eq!(processes(dir, "01-theirs"), [], "the load runs in the comparison's own process");
     running.0.kill().expect("the comparison is running");
-    wait_for("the broker and the load to end", || processes(dir, "ringlog").is_empty());
+    wait_for("the broker to end", || processes(dir, "ringlog").is_empty());
     let before = document(dir)["rows"][0]["slots"].clone();
     assert_eq!(before.as_array().map(Vec::len), Some(1));
 
@@ -211,6 +209,23 @@ fn a_killed_comparison_leaves_no_process_and_resumes_after_its_last_finished_run
     assert!(String::from_utf8_lossy(&versus(dir, &args).stderr).contains("kept    1 of 4 runs"));
     let after = &document(dir)["rows"][0]["slots"];
     assert_eq!((&after[0], after.as_array().map(Vec::len)), (&before[0], Some(4)));
+}
+
+#[test]
+fn a_run_that_loses_its_broker_is_repeated_on_a_new_one() {
+    let place = crate::harness::directory();
+    let dir = place.path();
+    lab(dir);
+    let args = ["--workload", "tiny", "--warmup", "2s", "--broker-warmup", "0s"];
+    let mut running = RunningComparison(command(dir, &args).spawn().expect("the binary runs"), dir);
+
+    wait_for("the first run", || dir.join("out/tiny-flushed/01-ours").exists());
+    kill_process(processes(dir, "\0serve\0")[0], Signal::KILL).expect("the broker is running");
+    assert!(running.0.wait().expect("the comparison ends").success());
+
+    let document = document(dir);
+    let slots = document["rows"][0]["slots"].as_array().expect("slots");
+    assert_eq!(slots.iter().map(|slot| &slot["tries"]).collect::<Vec<_>>(), [2, 1, 1, 1]);
 }
 
 #[test]

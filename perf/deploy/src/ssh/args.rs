@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use text::quantity::DurationArg;
 
-use super::host::{BrokerHost, MonitoredHost, destination};
+use super::host::{BrokerHost, destination};
 
 /// The default of `--ssh-timeout`.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -96,23 +96,6 @@ impl HostArgs {
             ("--ssh-timeout", self.ssh_timeout.map(|time| time.to_string())),
         ];
         flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
-    }
-
-    /// The arguments for a `ringlog bench --brokers` against brokers that are already running on `monitored`.
-    pub fn child_flags(&self, worker_binary: Option<String>, monitored: &[MonitoredHost]) -> Vec<String> {
-        if self.hosts.is_empty() && monitored.is_empty() {
-            return Vec::new();
-        }
-        let child = HostArgs {
-            broker_hosts: Vec::new(),
-            remote_dir: None,
-            broker_port: None,
-            remote_binary: worker_binary.or_else(|| self.remote_binary.clone()),
-            ..self.clone()
-        };
-        let mut flags = child.flags();
-        flags.extend(list(monitored).map(|hosts| format!("--monitor-hosts={hosts}")));
-        flags
     }
 }
 

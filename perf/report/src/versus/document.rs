@@ -5,7 +5,6 @@ use std::path::Path;
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use text::units;
 
 use crate::broker::warm_up::{WINDOW_STEPS, is_cold_jvm};
@@ -14,6 +13,7 @@ use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::host::health::{DiskIdleWait, warnings_of};
 use crate::judge::{Reason, RunFacts};
 use crate::run::data::{MachineFingerprint, WarmUpFacts};
+use crate::run::document::RunReport;
 
 pub use super::conditions::RunConditions;
 pub use crate::host::health::HostHealth;
@@ -349,13 +349,14 @@ pub struct SlotTime {
 
 impl SlotTime {
     /// Splits a total of `seconds` into the known phases and the remainder.
-    pub fn of(seconds: f64, start_s: f64, settle_s: f64, report: Option<&Value>) -> Self {
-        let of = |key: &str| report.and_then(|report| report[key].as_f64()).unwrap_or(0.0);
-        let wall = |key: &str| report.and_then(|report| report[key]["wall_s"].as_f64()).unwrap_or(0.0);
-        let measured_s = wall("throughput").max(wall("throughput_read"));
-        let known = start_s + settle_s + of("warm_up_s") + measured_s;
-        let other_s = (seconds - known).max(0.0);
-        Self { start_s, settle_s, warm_s: of("warm_up_s"), measured_s, other_s }
+    pub fn of(seconds: f64, start_s: f64, settle_s: f64, report: Option<&RunReport>) -> Self {
+        let warm_s = report.map_or(0.0, |report| report.warm_up_s);
+        let measured_s = report.map_or(0.0, |report| {
+            report.throughput.wall_s.max(report.throughput_read.map_or(0.0, |read| read.wall_s))
+        });
+
+        let other_s = (seconds - start_s - settle_s - warm_s - measured_s).max(0.0);
+        Self { start_s, settle_s, warm_s, measured_s, other_s }
     }
 
     /// Returns the total time in seconds.

@@ -1,11 +1,13 @@
 //! An experiment is a list of *variants*, which run in interleaved repeats on local brokers, SSH hosts or existing
 //! clusters. `compare` has one variant for each side or value, and `noise`, `curve` and `search` have a single one.
 //!
-//! All of them and `versus` are driven by [`run_all`]. `versus` makes each run in a process of its own.
+//! `versus` has a variant for each cluster, and runs several loads on it; see `switching`. All are driven by [`run_all`].
 
 pub(crate) mod saved;
+mod switching;
 mod variation;
 pub(crate) mod warm_up;
+mod warm_up_loads;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -26,12 +28,13 @@ use crate::exit::{self, RunFailed, UsageError};
 use crate::report::json::RunReport;
 use crate::report::{Run, folder, page, terminal, units};
 use crate::stop::{self, check_interrupt};
+pub(crate) use switching::VariantLoad;
 pub use variation::Variation;
 pub(crate) use variation::{Parameter, core_count, first_cpus};
 
 /// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
 /// freed.
-const DIRTY_MAX: u64 = 16 << 20;
+pub(super) const DIRTY_MAX: u64 = 16 << 20;
 
 /// The loop of every experiment. `run_next` chooses and measures a run, and returns whether to continue. `save`
 /// writes the results after each run, and with `is_running` unset after a failure. The caller writes the final results.
@@ -64,18 +67,20 @@ pub(super) struct Variant {
 
 /// The runs of one command.
 #[derive(Debug)]
-pub(super) struct Experiment {
+pub(crate) struct Experiment {
     pub(super) variants: Vec<Variant>,
     /// Present if every run gets new brokers and an idle disk.
     disk: Option<DiskIdleMonitor>,
     /// The number of runs so far, including those that failed without a report.
     attempts: usize,
+    /// The variant whose brokers [`Experiment::switch_to`] has started.
+    running: Option<usize>,
 }
 
 impl Experiment {
     /// Opens one or more labelled variants. With `quiet_max`, each run starts its own brokers, after waiting that long
     /// at most for an idle disk. Otherwise the caller starts the brokers once.
-    pub(super) fn open(
+    pub(crate) fn open(
         loads: Vec<(String, BenchArgs)>,
         quiet_max: Option<DurationArg>,
     ) -> anyhow::Result<Experiment> {
@@ -101,7 +106,7 @@ impl Experiment {
             };
             variants.push(Variant { label, session, knobs, runs: Vec::new(), failure: None });
         }
-        Ok(Experiment { variants, disk, attempts: 0 })
+        Ok(Experiment { variants, disk, attempts: 0, running: None })
     }
 
     /// Runs the load `knobs` on the brokers of variant `index`. Also returns the name of the run's directory.
@@ -199,7 +204,7 @@ impl Experiment {
     }
 
     /// Stops the brokers and deletes their data.
-    pub(super) fn stop(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
         let mut stopped = Ok(());
         for variant in &mut self.variants {
             stopped = stopped.and(variant.session.stop());

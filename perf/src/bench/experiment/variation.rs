@@ -51,8 +51,7 @@ impl Variation {
         let name = &self.name;
         // A parameter that is not a load option cannot conflict, and the caller reports invalid values.
         let parse = |value: &String| {
-            let command = LoadOptions::augment_args(Command::new("load")).no_binary_name(true);
-            let matches = command.try_get_matches_from([format!("--{name}={value}")]).ok()?;
+            let matches = LoadOptions::matches(&[format!("--{name}={value}")]).ok()?;
             LoadOptions::from_arg_matches(&matches).ok()
         };
 

@@ -58,20 +58,6 @@ pub(super) fn connection(args: &VersusArgs, own: Option<&PathBuf>) -> anyhow::Re
     Ok(security)
 }
 
-/// Returns the `ringlog bench` flags that select `security`.
-pub(super) fn flags(security: &SecurityArgs) -> Vec<String> {
-    let file = security.command_config.iter().map(|file| format!("--command-config={}", file.display()));
-    file.chain(security.properties.iter().map(|text| format!("--command-property={text}"))).collect()
-}
-
-/// Returns the flags that apply the producer and consumer properties, without any credentials.
-pub(super) fn load_flags(args: &VersusArgs) -> anyhow::Result<Vec<String>> {
-    let properties = if args.apply_properties { load_properties(&args.clients.0)? } else { Vec::new() };
-    let mut all = flags(&SecurityArgs { command_config: None, properties });
-    all.extend((!all.is_empty()).then(|| "--apply-properties".to_owned()));
-    Ok(all)
-}
-
 fn load_properties(security: &SecurityArgs) -> anyhow::Result<Vec<String>> {
     let all = security.other_properties()?.into_iter().map(|(name, value)| format!("{name}={value}"));
     Ok(all.filter(|assignment| is_load_property(assignment)).collect())
@@ -89,7 +75,7 @@ mod tests {
         let applied = ComparisonPlan::parse(&format!("{line} --apply-properties")).unwrap();
         for load in applied.loads() {
             assert_eq!((load.plan.linger.as_millis(), load.plan.idempotence), (200, true));
-            assert!(load.identity.contains("linger.ms=200") && !load.identity.contains("s3cret"));
+            assert!(!load.identity.contains("s3cret"));
         }
         let command = applied.args.command_line(None);
         assert!(command.contains("linger.ms=200") && !command.contains("s3cret"), "{command}");
@@ -97,6 +83,7 @@ mod tests {
         let plain = ComparisonPlan::parse(line).unwrap();
         let notes = Vec::from_iter(plain.notes()).join("\n");
         assert!(plain.loads().all(|load| load.plan.linger.is_zero()));
+        assert_ne!(plain.rows[0].ours.identity, applied.rows[0].ours.identity);
         assert!(notes.contains("linger.ms") && notes.contains("connection settings"), "{notes}");
     }
 
@@ -107,11 +94,10 @@ mod tests {
         let own = file.path().to_owned();
         let mut args = VersusArgs::parse("kafka -X sasl.username=me -X linger.ms=5");
 
-        assert_eq!(flags(&connection(&args, None).unwrap()), ["--command-property=sasl.username=me"]);
-        assert_eq!(
-            flags(&connection(&args, Some(&own)).unwrap()),
-            [format!("--command-config={}", own.display())]
-        );
+        let shared = connection(&args, None).unwrap();
+        assert_eq!((shared.command_config, shared.properties), (None, vec!["sasl.username=me".to_owned()]));
+        let replaced = connection(&args, Some(&own)).unwrap();
+        assert_eq!((replaced.command_config, replaced.properties), (Some(own.clone()), Vec::new()));
 
         args.apply_properties = true;
         assert!(connection(&args, Some(&own)).is_err());
