@@ -5,35 +5,10 @@ use std::io;
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use rustix::process::{
-    Pid, Signal, getppid, kill_process, set_parent_process_death_signal, test_kill_process,
-};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// Polling interval while waiting for a process to exit.
 const LOOK: Duration = Duration::from_millis(5);
-
-/// Holds `PID:SIGNAL` for a benchmark that must not outlive its parent.
-const PARENT_VARIABLE: &str = "RINGLOG_BENCH_PARENT";
-
-/// Arranges for a `ringlog bench` child to get `signal` when the thread that starts it ends, even by SIGKILL.
-pub fn tie_to_this_thread(command: &mut Command, signal: Signal) {
-    command.env(PARENT_VARIABLE, format!("{}:{}", std::process::id(), signal.as_raw()));
-}
-
-/// The child's part of [`tie_to_this_thread`]. Fails if the parent has already exited.
-pub fn follow_parent() -> io::Result<()> {
-    let request = std::env::var(PARENT_VARIABLE).ok().and_then(|text| {
-        let (pid, signal) = text.split_once(':')?;
-        Pid::from_raw(pid.parse().ok().filter(|pid| *pid > 0)?)
-            .zip(Signal::from_named_raw(signal.parse().ok()?))
-    });
-    let Some((parent, signal)) = request else { return Ok(()) };
-    // The child's own children inherit the variable.
-    if getppid() == Some(parent) {
-        set_parent_process_death_signal(Some(signal))?;
-    }
-    Ok(test_kill_process(parent)?)
-}
 
 /// Sends a signal to `child`. Errors are ignored, because the process may have exited already.
 pub fn signal(child: &Child, signal: Signal) {

@@ -196,7 +196,6 @@ impl Bench {
 /// # Errors
 /// If the benchmark cannot start or its report cannot be written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
-    crate::process::follow_parent()?;
     input_notes::print_for_command_line(bench, known);
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => {

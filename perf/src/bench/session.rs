@@ -283,9 +283,8 @@ impl BenchSession {
             self.run_unmeasured(options, format!("ringlog-warm-up-{number}"))
         })?;
 
-        self.broker.cold_jvm = definition.is_some_and(|definition| {
-            is_cold_jvm(&definition.start.command, &steps.mb_per_s, steps.is_warm)
-        });
+        self.broker.cold_jvm = definition
+            .is_some_and(|definition| is_cold_jvm(&definition.start.command, &steps.mb_per_s, steps.is_warm));
         if self.broker.cold_jvm {
             let name = &self.broker.name;
             terminal::note(&format!("note    {name} may still be warming up; use a longer --broker-warmup"));
