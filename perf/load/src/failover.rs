@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use client::ClientError;
-use wire::ErrorCode;
-
 use super::LoadError;
 use super::clock::now_ns;
 use super::connect::PendingConnections;
 use super::event_loop::EventLoop;
+use super::provision::CurrentTopics;
 
 /// The run ends when no broker has responded for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -34,9 +32,11 @@ impl EventLoop<'_> {
         let mut since_ns = self.missing_since_ns.unwrap_or(now_ns);
         while let Some((node, result)) = self.refresh.take_result() {
             match result {
-                Ok(view) => {
+                Ok(CurrentTopics { view, unknown_partitions }) => {
                     since_ns = now_ns;
                     self.unreachable.clear();
+                    self.tally.checker.set_unknown_partitions(&unknown_partitions, self.run.stamp_ns(now_ns));
+
                     // Ignore a failed broker's first response: that broker may be isolated from the others and still
                     // name itself as the leader.
                     let may_be_stale = self.run.leaders.confirm(node);
@@ -45,11 +45,6 @@ impl EventLoop<'_> {
                     if found {
                         self.reconnect()?;
                     }
-                }
-                // The cluster is up but has lost a topic. The run continues, so that the data check counts the loss.
-                Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => {
-                    since_ns = now_ns;
-                    self.unreachable.clear();
                 }
                 Err(e) if now_ns - since_ns > SILENCE_MAX.as_nanos() as u64 => return Err(e.into()),
                 Err(error) => drop(self.unreachable.insert(node, error)),

@@ -7,9 +7,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use client::{Client, ClientError};
 
-use super::provision;
+use super::provision::{self, CurrentTopics};
 use super::run::RunContext;
-use super::topics::TopicsView;
 
 /// The delay between rounds of Metadata requests is 1 % of the outage so far, within these bounds. Kafka's clients
 /// always wait 100 ms (`retry.backoff.ms`), which would make short failovers look longer than they are.
@@ -23,7 +22,7 @@ const OUTAGE_GAP_NS: u64 = 1_000_000_000;
 const HEDGE_NS: u64 = 50_000_000;
 
 /// A broker's index and its response.
-type MetadataResult = (usize, Result<TopicsView, ClientError>);
+type MetadataResult = (usize, Result<CurrentTopics, ClientError>);
 
 #[derive(Debug)]
 pub(super) struct MetadataRefresh {
@@ -95,7 +94,7 @@ impl MetadataRefresh {
         let (topics, access) = (run.topics.clone(), run.plan.access.clone());
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
             let view = Client::connect(&address, &access)
-                .and_then(|mut client| provision::refresh(&mut client, &topics));
+                .and_then(|mut client| provision::current_topics(&mut client, &topics));
             // Ignore a send error, which only means that the run has ended.
             let _ = sender.send((node, view));
         })?;

@@ -225,6 +225,30 @@ pub fn refresh(client: &mut Client, topics: &Topics) -> Result<TopicsView, Clien
     Ok(flatten(topics.clone(), described, nodes))
 }
 
+/// The state of the run's topics during a failover.
+#[derive(Debug)]
+pub(super) struct CurrentTopics {
+    pub(super) view: TopicsView,
+    /// The partitions of the topics that the broker does not know, indexed across all topics.
+    pub(super) unknown_partitions: Vec<usize>,
+}
+
+/// Like [`refresh`], but a topic that no longer exists is a result rather than an error.
+pub(super) fn current_topics(client: &mut Client, topics: &Topics) -> Result<CurrentTopics, ClientError> {
+    let (described, nodes) = describe_topics(client, topics.names())?;
+
+    let mut unknown_partitions = Vec::new();
+    for (index, topic) in described.iter().enumerate() {
+        if topic.error == ErrorCode::UnknownTopicOrPartition {
+            let partitions = 0..topics.partition_count(index) as i32;
+            unknown_partitions.extend(partitions.filter_map(|partition| topics.flat(index, partition)));
+        } else {
+            topic.check(topics.name(index))?;
+        }
+    }
+    Ok(CurrentTopics { view: flatten(topics.clone(), described, nodes), unknown_partitions })
+}
+
 fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, String>) -> TopicsView {
     let leaders = described.into_iter().enumerate().flat_map(|(index, mut topic)| {
         topic.leaders.resize(topics.partition_count(index), NO_LEADER);

@@ -51,6 +51,8 @@ pub struct Checker {
     queue_ids: BTreeMap<(ReaderGroup, u32), QueueId>,
     queues: Vec<QueueEvidence>,
     records_read: u64,
+    /// The partitions that have been unknown in every Metadata response since the given time.
+    unknown_since_ns: BTreeMap<u32, u64>,
 }
 
 impl Checker {
@@ -71,6 +73,7 @@ impl Checker {
             queue_ids: BTreeMap::new(),
             queues: Vec::new(),
             records_read: 0,
+            unknown_since_ns: BTreeMap::new(),
         }
     }
 
@@ -159,6 +162,22 @@ impl Checker {
     /// Notes a Fetch response without an error, even an empty one.
     pub fn served(&mut self, session: SessionId, now_ns: u64) {
         self.sessions[session.0].served_ns = now_ns;
+    }
+
+    /// Notes the partitions whose topic does not exist according to the latest Metadata response.
+    pub fn set_unknown_partitions(&mut self, partitions: &[usize], now_ns: u64) {
+        let previous = std::mem::take(&mut self.unknown_since_ns);
+        for partition in partitions.iter().map(|partition| *partition as u32) {
+            self.unknown_since_ns.insert(partition, previous.get(&partition).copied().unwrap_or(now_ns));
+        }
+    }
+
+    /// Whether a partition that last responded at `served_ns` is silent, but may still have its records. A broker that
+    /// has just started knows no topics, so a topic is gone only if it stays unknown.
+    fn is_unavailable(&self, partition: u32, served_ns: u64) -> bool {
+        let has_lasted = |since_ns: u64| self.now_ns > since_ns + UNAVAILABLE_NS;
+        let is_gone = self.unknown_since_ns.get(&partition).copied().is_some_and(has_lasted);
+        has_lasted(served_ns) && !is_gone
     }
 
     /// Counts an unreadable batch. Its records will also count as lost.
@@ -273,18 +292,19 @@ impl Checker {
         let snapshot = |session: &Session| {
             let mut evidence = session.evidence.clone();
             evidence.spans.push(session.current.clone());
-            // Unread records count as lost only if the leader still responds. Otherwise it may have them, so they
-            // stay unchecked.
-            let is_unavailable = end == ReadEnd::Stalled && self.now_ns > session.served_ns + UNAVAILABLE_NS;
+            // Unread records count as lost only if the leader still responds or the topic is gone. Otherwise the
+            // leader may have them, so they stay unchecked.
+            let is_unavailable =
+                end == ReadEnd::Stalled && self.is_unavailable(evidence.partition, session.served_ns);
             if !session.revoked && !is_unavailable {
                 evidence.end = end;
             }
             evidence
         };
-        let queue = |id: &QueueId| {
+        let queue = |partition: u32, id: &QueueId| {
             let mut queue = self.queues[id.0].clone();
             queue.advance(self.now_ns, self.now_ns);
-            queue.unavailable = self.now_ns > queue.empty_ns + UNAVAILABLE_NS;
+            queue.unavailable = self.is_unavailable(partition, queue.empty_ns);
             queue
         };
         Evidence {
@@ -295,7 +315,7 @@ impl Checker {
             sent: ledgers.to_vec(),
             groups: self.groups.iter().copied().collect(),
             sessions: self.sessions.iter().map(snapshot).collect(),
-            queues: self.queue_ids.iter().map(|(key, id)| (*key, queue(id))).collect(),
+            queues: self.queue_ids.iter().map(|(key, id)| (*key, queue(key.1, id))).collect(),
             stalled: end == ReadEnd::Stalled,
             interrupted: end == ReadEnd::Interrupted && !self.groups.is_empty(),
         }

@@ -280,6 +280,20 @@ fn an_interrupted_read_finds_gaps_and_leaves_the_rest_unchecked() {
 }
 
 #[test]
+fn records_are_lost_if_their_topic_stays_unknown() {
+    for (unknown, lost) in [([true, true, true], 10), ([true, false, true], 0), ([true, true, false], 0)] {
+        let mut stream = SingleStream::new(TAIL);
+        for (is_unknown, at_ns) in unknown.into_iter().zip([0, MINUTE_NS / 2, MINUTE_NS]) {
+            stream.checker.set_unknown_partitions(if is_unknown { &[0] } else { &[1] }, at_ns);
+        }
+        stream.checker.set_time(MINUTE_NS);
+
+        let found = stream.counts(ReadEnd::Stalled);
+        assert_eq!((found.lost, found.unchecked), (lost, 10 - lost));
+    }
+}
+
+#[test]
 fn records_of_an_unavailable_partition_are_unchecked_rather_than_lost() {
     for (served_ns, lost_and_unchecked) in [(0, (1, 6)), (MINUTE_NS, (7, 0))] {
         let mut stream = SingleStream::new(TAIL);

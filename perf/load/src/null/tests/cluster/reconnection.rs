@@ -116,10 +116,12 @@ fn a_request_that_hangs_after_a_pause_is_an_outage_even_if_the_connection_reopen
     let (cluster, mut plan) = single_broker();
     (plan.mode, plan.consumers, plan.producers) = (Mode::Produce, 0, 1);
     plan.warm_up = Duration::ZERO;
-    plan.duration = Duration::from_secs(2);
-    plan.stages = vec![stage(0.0, 1_500), stage(1_000.0, 500)];
+    plan.duration = Duration::from_secs(4);
+    plan.stages = vec![stage(20_000.0, 10), stage(0.0, 3_500), stage(1_000.0, 500)];
 
     let outcome = run_with(&plan, || {
+        // Stall only the first request after the pause.
+        std::thread::sleep(Duration::from_secs(1));
         stall(&cluster);
         close_connections(&cluster);
         cluster.brokers().is_stalling = false;
@@ -134,7 +136,7 @@ fn a_blocked_connection_without_acks_is_not_idle() {
     let (cluster, mut plan) = single_broker();
     (plan.mode, plan.consumers, plan.producers) = (Mode::Produce, 0, 1);
     (plan.acks, plan.idempotence, plan.read_back) = (Acks::None, false, false);
-    plan.pace = Pace::Closed;
+    plan.pace = Pace::Open { records_per_s: 200.0, arrivals: Arrivals::Fixed };
     plan.batch_bytes = 500_000;
     plan.sizes = Sizes { min: 400_000, max: 400_000 };
     plan.warm_up = Duration::ZERO;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::event_loop::QUIET_MAX;
+use crate::plan::StartAt;
 
 const THROTTLE_TIME: Duration = QUIET_MAX.saturating_add(Duration::from_secs(3));
 
@@ -54,6 +55,7 @@ fn all_threads_wait_for_a_throttled_read_back() {
 #[test]
 fn a_throttled_preload_is_not_a_silent_broker() {
     assert_complete_despite_quota((ApiKey::Produce, 1), |plan| {
-        (plan.producers, plan.preload_bytes) = (1, 100_000)
+        (plan.mode, plan.producers, plan.consumers) = (Mode::Both, 1, 1);
+        (plan.preload_bytes, plan.start_at) = (100_000, StartAt::Start);
     });
 }
