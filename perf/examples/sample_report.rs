@@ -11,6 +11,7 @@ use report::compare::import::{self, InputArgument, TimeUnit};
 use report::compare::trend::history::RunHistory;
 use report::compare::trend::series::{TrendDocument, TrendOptions};
 use report::compare::{self, CompareOptions, runs};
+use report::run::cause::InvalidCause;
 use report::{Run, sample};
 
 /// Milliseconds between the starts of consecutive runs.
@@ -55,7 +56,7 @@ fn main() -> anyhow::Result<()> {
 
     let Run { mut document, latency, intervals } = sample::run(7);
     document.validity.steal_share = Some(0.06);
-    document.validity.reasons = vec!["6.0 % of CPU time was taken by the hypervisor (steal)".to_string()];
+    document.validity.add(InvalidCause::Steal, "6.0 % of CPU time was taken by the hypervisor (steal)");
     document.profile = None;
     let disturbed = Run { document, latency, intervals }.with_derived_fields();
     render::save::run(&disturbed, &dir.join("disturbed"))?;

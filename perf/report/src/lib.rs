@@ -11,6 +11,7 @@
 //! | [`compare`] | Statistics, comparisons, trends and the files of other tools |
 //! | [`versus`] | Comparisons with another broker |
 //! | [`index`] | A list of all reports below a directory |
+//! | [`upgrade`] | Parses saved documents, including those of earlier releases |
 //! | [`folder`] | Protects the user's files in an output directory |
 //! | [`identity`] | How reports name a run and its target |
 //!
@@ -35,6 +36,7 @@ pub mod run;
 #[cfg(feature = "sample-reports")]
 pub mod sample;
 pub mod traffic;
+pub mod upgrade;
 pub mod versus;
 
 pub use run::Run;

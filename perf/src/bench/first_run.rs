@@ -12,6 +12,8 @@ pub(super) fn exit_code(report: &RunReport, code: u8) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use report::run::cause::InvalidCause;
+
     use super::*;
     use crate::report::sample;
 
@@ -19,12 +21,12 @@ mod tests {
     fn first_run_tolerates_only_steal_time() {
         let mut run = sample::run(0);
         run.document.validity.steal_share = Some(0.08);
-        run.document.validity.reasons = vec!["steal".to_string()];
+        run.document.validity.add(InvalidCause::Steal, "steal");
         let mut report = run.with_derived_fields().document;
         assert_eq!(exit_code(&report, exit::INVALID), 0);
         assert_eq!(exit_code(&report, exit::INTERRUPTED), exit::INTERRUPTED);
 
-        report.validity.reasons.push("5 records received no response".to_string());
+        report.validity.add(InvalidCause::FailedRequests, "5 records received no response");
         assert_eq!(exit_code(&report, exit::INVALID), exit::INVALID);
     }
 }

@@ -38,7 +38,7 @@ use crate::certificate::Certificate;
 use crate::deploy::{BrokerDefinition, Deployment, RunningCluster};
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint};
-use crate::report::json::{Rates, RunReport};
+use crate::report::json::Rates;
 use crate::report::{Run, calendar, folder, machine, terminal};
 
 /// Maximum size of the file that supplies record values.
@@ -495,6 +495,6 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
 fn measured_before(file: &Path) -> anyhow::Result<WarmWindow> {
     let refuse = |what: String| exit::UsageError::new(format!("--warmup-like {}: {what}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|e| refuse(e.to_string()))?;
-    let report: RunReport = serde_json::from_str(&text).map_err(|e| refuse(e.to_string()))?;
+    let report = report::upgrade::parse_run(text.as_bytes()).map_err(|e| refuse(e.to_string()))?;
     Ok(warm_up::measured_window(&report).map_err(|e| refuse(e.to_string()))?)
 }

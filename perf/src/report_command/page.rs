@@ -7,7 +7,7 @@ use clap::Args;
 use render::page;
 use report::compare::overlay::FailedValue;
 use report::compare::runs::RunSet;
-use report::compare::saved_sweep;
+use report::compare::{saved_sweep, verdict};
 use report::{curve, folder, run, versus};
 use text::exit;
 
@@ -24,10 +24,7 @@ pub(super) fn run(args: &PageArgs) -> anyhow::Result<()> {
     let html = if dir.join("versus.json").is_file() {
         page::versus(&versus::document::read(dir)?, dir)
     } else if dir.join("comparison.json").is_file() {
-        let text = std::fs::read_to_string(dir.join("comparison.json"))?;
-        let document = serde_json::from_str(&text).with_context(|| {
-            format!("{} is not a valid comparison", dir.join("comparison.json").display())
-        })?;
+        let document = verdict::read(&dir.join("comparison.json"))?;
         page::comparison(&document, &read_runs(&dir.join("a"))?, &read_runs(&dir.join("b"))?, dir)
     } else if let Some(sweep) = saved_sweep::read(dir) {
         let mut sets = Vec::new();

@@ -19,7 +19,11 @@ use crate::report::{Run, curve};
 fn run(rate: f64, change: impl FnOnce(&mut RunReport)) -> Run {
     let mut run = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 }.run(rate);
     change(&mut run.document);
-    run.with_derived_fields()
+
+    // Reading the report back derives its causes, and whether each SLO is open.
+    let mut run = run.with_derived_fields();
+    run.document = report::upgrade::parse_run(&serde_json::to_vec(&run.document).unwrap()).unwrap();
+    run
 }
 
 fn invalid(rate: f64, reason: &str, change: impl FnOnce(&mut RunReport)) -> Run {

@@ -38,7 +38,8 @@ impl<'a> ComparisonResults<'a> {
     ) -> anyhow::Result<Self> {
         folder::claim(out, "table.md").map_err(UsageError::because)?;
         let text = std::fs::read_to_string(out.join("versus.json")).unwrap_or_default();
-        let earlier: Option<VersusReport> = serde_json::from_str(&text).ok();
+        let earlier: Option<VersusReport> =
+            report::upgrade::parse(text.as_bytes(), report::upgrade::complete_versus).ok();
         let mut report = empty_report(plan, machine);
         // A row's own file is authoritative, so that deleting its directory repeats the row.
         let earlier_names = earlier.iter().flat_map(|earlier| &earlier.rows).map(|row| &row.name);

@@ -151,6 +151,6 @@ fn report_without_the_optional_sections_is_readable() {
         json.pointer_mut(parent).and_then(|parent| parent.as_object_mut()?.remove(key)).expect(path);
     }
     json["partial"] = true.into();
-    let report: RunReport = serde_json::from_value(json).expect("an older report");
+    let report = report::upgrade::parse_run(json.to_string().as_bytes()).expect("an older report");
     assert_eq!((report.load.topics, report.partial_reason().as_deref()), (1, Some("interrupted")));
 }

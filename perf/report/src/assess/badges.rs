@@ -92,7 +92,7 @@ impl RunReport {
     }
 
     fn slo_severity(&self, slo: &SloResult) -> Severity {
-        if self.partial || slo.value.is_none() || self.slo_verdict(slo, None) == LimitVerdict::Open {
+        if self.partial || slo.value.is_none() || self.slo_verdict(slo) == LimitVerdict::Open {
             Severity::Warn
         } else if slo.held {
             Severity::Good

@@ -6,8 +6,7 @@ use super::validity;
 use crate::RunReport;
 use crate::broker::replicas::ReplicaHealth;
 use crate::judge::{
-    Distribution, Figure, Limit, LimitVerdict, LoadShape, Measurement, Noise, Reason, RunFacts,
-    deciding_metrics,
+    Distribution, LimitVerdict, LoadShape, Measurement, Noise, Reason, RunFacts, deciding_metrics,
 };
 use crate::latency::figures::Percentiles;
 use crate::latency::percentile::Percentile;
@@ -117,28 +116,20 @@ impl RunReport {
     }
 
     /// Judges one SLO of this run.
-    pub fn slo_verdict(&self, slo: &SloResult, latency: Option<&LatencySet>) -> LimitVerdict {
-        let is_open = || {
-            let figure = Figure::of(&self.facts(), &self.measurement(&slo.key, slo.value, 1.0, latency));
-            Limit::parse(&slo.key, &slo.limit).is_ok_and(|limit| limit.judge(&figure) == LimitVerdict::Open)
-        };
-
+    pub fn slo_verdict(&self, slo: &SloResult) -> LimitVerdict {
         match slo.value {
             _ if slo.held => LimitVerdict::Met,
             // Late sends may be why too few records were measured.
             None if validity::generator_was_late(self) => LimitVerdict::Open,
-            // Reports of earlier releases do not store the verdict.
-            Some(_) if slo.open.unwrap_or_else(is_open) => LimitVerdict::Open,
+            Some(_) if slo.open == Some(true) => LimitVerdict::Open,
             _ => LimitVerdict::Unmet,
         }
     }
 
     /// The worst verdict on any SLO. A partial run leaves them open.
     pub fn slos_verdict(&self) -> LimitVerdict {
-        let verdicts = self
-            .slo
-            .iter()
-            .map(|slo| if self.partial { LimitVerdict::Open } else { self.slo_verdict(slo, None) });
+        let verdicts =
+            self.slo.iter().map(|slo| if self.partial { LimitVerdict::Open } else { self.slo_verdict(slo) });
         verdicts.max().unwrap_or(LimitVerdict::Met)
     }
 }

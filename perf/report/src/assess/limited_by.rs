@@ -10,7 +10,7 @@ use crate::curve::ConsumerProgress;
 use crate::run::limit::{LimitedBy, LimitingPart};
 
 impl RunReport {
-    /// Finds the limit from the report's measurements, so it also works for reports that did not store it.
+    /// Finds the limit from the report's measurements.
     pub fn limited_by(&self) -> LimitedBy {
         use LimitingPart::{
             BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Quota, Replication,

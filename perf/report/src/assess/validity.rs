@@ -240,7 +240,12 @@ mod tests {
         let validity = &mut run.document.validity;
         (validity.steal_share, validity.achieved_share) = (Some(steal_share), achieved_share);
         validity.send_delay = None;
-        validity.reasons = vec!["a reason".to_string()];
+        let cause = match (validity.kept_up(), validity.stalled_share()) {
+            (false, _) => InvalidCause::MissedRate,
+            (true, Some(_)) => InvalidCause::Steal,
+            (true, None) => InvalidCause::Other,
+        };
+        validity.add(cause, "a reason");
         run.with_derived_fields().document
     }
 
@@ -263,10 +268,11 @@ mod tests {
     #[test]
     fn steal_time_explains_late_sends_unless_the_generator_was_saturated() {
         let mut document = run(0.05, 1.0);
-        document.validity.reasons.push("a second reason".to_string());
+        document.validity.add(InvalidCause::Other, "a second reason");
         assert!(!is_only_steal(&document));
         assert!(!document.is_noisy());
         document.validity.late_share = 0.04;
+        document.validity.causes[1] = InvalidCause::LateSends;
         assert!(document.is_noisy());
         assert!(is_only_steal(&document));
         document.generator.bottleneck = true;

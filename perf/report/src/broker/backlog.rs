@@ -57,10 +57,8 @@ pub struct JournalBacklog {
     /// Whether the backlog's limit forced records to be written twice during the measurement.
     pub limit_reached: bool,
     /// An upper estimate of the seconds until the first broker reaches the limit, if the growth continues.
-    #[serde(default)]
     pub limit_in_s: Option<u64>,
     /// How far the backlog rose above its earlier peak in the last third of the measurement.
-    #[serde(default)]
     pub recent_growth_bytes: Option<u64>,
 }
 

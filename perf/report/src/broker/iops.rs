@@ -17,7 +17,7 @@ pub struct IopsShortage {
     pub shards: u64,
     /// The number of log directories, each of which needs a shard.
     pub log_dirs: u64,
-    /// The `server.shards` that the broker advises. Reports of earlier releases lack it.
+    /// The `server.shards` that the broker advises, if it exports that metric.
     pub shards_advised: Option<u64>,
 }
 

@@ -12,7 +12,6 @@ use crate::run::data::{Acks, DiskUse, DurabilityMode, MachineFingerprint};
 
 /// A cluster that the benchmark did not start.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct RemoteCluster {
     /// The cluster id from Metadata.
     pub cluster_id: Option<String>,
@@ -27,7 +26,6 @@ pub struct RemoteCluster {
 /// The topic settings that determine the durability of an acknowledgement. If topics differ, each field has the least
 /// durable value. A field is `None` if the broker did not report it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct TopicDurability {
     /// The number of replicas of a partition.
     pub replication_factor: Option<i64>,
@@ -43,7 +41,6 @@ pub struct TopicDurability {
 
 /// One broker of a remote cluster. All but its id, address and round trip come from Ringlog's admin endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct RemoteBroker {
     /// The broker's node ID.
     pub id: i32,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A broker's shards, as its `/host` page describes them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// That page omits `broker`.
 #[serde(default)]
 pub struct BrokerShards {
     /// The broker's node ID.
@@ -56,6 +57,12 @@ mod tests {
             reasons: Vec::new(),
             description: format!("{count} shards"),
         }
+    }
+
+    #[test]
+    fn the_host_page_names_its_broker_outside_the_shards() {
+        let page = r#"{"node_id": 3, "shards": {"count": 2, "reasons": ["cpus"], "spare_cpus": 0, "description": "2"}}"#;
+        assert_eq!(BrokerShards::parse(page).map(|shards| (shards.broker, shards.count)), Some((3, 2)));
     }
 
     #[test]

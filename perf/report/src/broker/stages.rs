@@ -26,16 +26,12 @@ pub struct BrokerStages {
     /// CPU use of each core.
     pub cores: Vec<CoreBusy>,
     /// The broker's events in chronological order. Seconds without events have no entry.
-    #[serde(default)]
     pub marks: Vec<BrokerEvent>,
     /// The mean time that a Produce request was held back for the disk or for replication.
-    #[serde(default)]
     pub held_us: Option<f64>,
     /// The requests that a client quota throttled.
-    #[serde(default)]
     pub throttled_requests: Option<u64>,
     /// The bytes that took each way to a socket. `None` if the broker lacks one of the counters.
-    #[serde(default)]
     pub sent_bytes: Option<SentBytes>,
 }
 
@@ -131,13 +127,10 @@ pub struct NodeCores {
     /// The mean time that the broker's Produce requests waited for journal commits.
     pub commit_wait_us: Option<f64>,
     /// The mean time from the commit to the response, which includes the wait for followers.
-    #[serde(default)]
     pub acknowledge_us: Option<f64>,
     /// As in [`BrokerStages`].
-    #[serde(default)]
     pub held_us: Option<f64>,
     /// As in [`BrokerStages`].
-    #[serde(default)]
     pub sent_bytes: Option<SentBytes>,
 }
 

@@ -14,6 +14,7 @@ use super::source::{Source, SourceFacts};
 use crate::curve::{self, CurveDocument};
 use crate::latency::percentile::Percentile;
 use crate::run::data::{Arrivals, LatencySet};
+use crate::upgrade;
 use crate::{Run, RunReport, identity};
 
 /// The maximum number of rates over all systems. Their histograms are held in memory.
@@ -168,8 +169,7 @@ impl SystemCapacity {
             match curve::read_run(&input.dir, &sweep, &sweep.points[index]) {
                 Ok(Run { document, latency, .. }) => {
                     sweep.points[index].add_percentiles(percentiles, &latency);
-                    // Earlier releases recorded the backlog only in the run.
-                    sweep.points[index].backlog = document.backlog_growth();
+                    upgrade::complete_point(&mut sweep.points[index], &document);
                     (kept.produce_response, kept.end_to_end) = (latency.produce_response, latency.end_to_end);
                     setup.get_or_insert_with(|| without_rate(document));
                 }

@@ -7,17 +7,13 @@ use serde_json::Value;
 
 use crate::host::machine::client_hardware_id;
 use crate::run::data::{BrokerFacts, BufferMode, DurabilityMode, Origin, Verdict};
+use crate::upgrade::{self, BUFFER_MEMORY, OMB_REVISION, OMB_WARNING, PARTITIONER_WARNING};
 use crate::{Run, RunReport};
 
 /// Settings that change with every run and are ignored in comparisons.
 const NEW_EACH_RUN: [&str; 4] = ["load.topic", "load.brokers", "listeners", "bench.out"];
 /// Maximum number of distinct values to list per setting.
 const VALUES_SHOWN_MAX: usize = 4;
-
-/// The setting that a report has if an OpenMessaging workload ran with its own topics and subscriptions.
-const OMB_REVISION: &str = "load.omb-revision";
-const OMB_WARNING: &str = "these runs translated their OpenMessaging workload differently (setting load.omb-revision); \
-    earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
 /// Settings that affect the load but are not in `report.load`, each with the value to assume if a report lacks it.
 const LOAD_SETTINGS: [(&str, &str); 8] = [
@@ -31,16 +27,14 @@ const LOAD_SETTINGS: [(&str, &str); 8] = [
     ("catch-up-once", "false"),
 ];
 
+const FETCH_SETTINGS: [&str; 5] =
+    ["fetch-sessions", "fetch-max-bytes", "max-partition-fetch-bytes", "fetch-min-bytes", "fetch-max-wait"];
+
 const SESSIONS_DENIED_WARNING: &str = "in only some runs, most fetches were full because the brokers granted too few \
     fetch sessions; check max.incremental.fetch.session.cache.slots";
 
 /// A report has this load field only with topic profiles.
 const TOTAL_PARTITIONS: &str = "total_partitions";
-
-/// The setting that a report has if its producers used a buffer and a sticky partitioner.
-const BUFFER_MEMORY: &str = "load.buffer-memory";
-const PARTITIONER_WARNING: &str = "the producers' partitioner and buffering differ (earlier releases changed partition with \
-    every batch and had no buffer), which affects latency on a cluster, so repeat the older runs";
 
 /// The ways in which runs are not comparable, as phrases.
 #[derive(Debug, Default)]
@@ -172,7 +166,7 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     ];
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
-    // A report that does not name a Ringlog broker's I/O backend predates the epoll backend, so assume io_uring.
+    // Only a Ringlog broker has an I/O backend, and that is io_uring unless the report names epoll.
     let remote_brokers = || remote.iter().flat_map(|cluster| &cluster.brokers);
     if report.broker.buffers != BufferMode::Unknown || remote_brokers().any(|broker| broker.machine.is_some())
     {
@@ -249,32 +243,21 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
     out
 }
 
-/// Returns the fetch and payload settings by name. They changed between releases for the same workload, so a
-/// difference only warns. A report that lacks a setting gets the value that earlier releases used.
+/// Returns the fetch and payload settings by name. An upgrade can change them for the same workload, so a difference
+/// only warns.
 fn client_fields(report: &RunReport) -> BTreeMap<String, String> {
-    let mut fields = BTreeMap::new();
-    let mut add = |name: &str, absent: &str| {
-        fields
-            .insert(name.to_string(), report.setting(&format!("load.{name}")).unwrap_or(absent).to_string());
-    };
-
+    let mut names = Vec::new();
     if report.setting("load.mode") != Some("produce") {
-        add("fetch-sessions", "false");
-        add("fetch-max-bytes", "1MiB");
-        add("max-partition-fetch-bytes", report.setting("load.fetch-max-bytes").unwrap_or("1MiB"));
-        add("fetch-min-bytes", "1");
-        add("fetch-max-wait", "500ms");
+        names.extend(FETCH_SETTINGS);
     }
 
     let broker_compresses =
         report.settings.iter().any(|setting| setting.value.starts_with("compression.type="));
     if broker_compresses || report.load.compression != "none" {
-        add(
-            "values",
-            &format!("repeated from a pool of {}", report.setting("load.payload-pool").unwrap_or("1")),
-        );
+        names.push("values");
     }
-    fields
+
+    names.into_iter().map(|name| (name.to_string(), upgrade::client_setting(report, name))).collect()
 }
 
 /// Removes duplicates, keeping the order of first appearance.

@@ -35,10 +35,8 @@ pub struct MetricComparison {
     /// The verdict for this metric.
     pub finding: Finding,
     /// Why the measured difference is no verdict on the broker.
-    #[serde(default)]
     pub no_verdict: Option<Reason>,
     /// The factor by which the better side is at least better, if noise or the load generator qualifies the ratio.
-    #[serde(default)]
     pub at_least: Option<f64>,
     /// The metric's values for each pair of runs.
     pub runs: Vec<(f64, f64)>,

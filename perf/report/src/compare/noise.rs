@@ -25,7 +25,8 @@ use super::metric::{METRICS, report};
 use super::runs::RunSet;
 use super::stats::{self, PAIRS_MIN};
 use crate::RunReport;
-use crate::run::data::{Arrivals, DurabilityMode, Verdict};
+use crate::run::data::{Arrivals, Verdict};
+use crate::upgrade;
 
 /// Schema version of the noise file.
 pub const NOISE_SCHEMA_VERSION: u32 = 1;
@@ -51,14 +52,12 @@ pub struct NoiseEntry {
     /// The durability mode of the runs.
     pub durability: String,
     /// Whether the load was an open or a closed loop.
-    #[serde(default)]
     pub shape: LoadShape,
     /// Start time of the last run, in milliseconds since the Unix epoch.
     pub measured_unix_ms: u64,
     /// Number of runs measured.
     pub runs: usize,
     /// Number of runs with CPU steal time or late sends.
-    #[serde(default)]
     pub disturbed: usize,
     /// Number of pairs of consecutive runs.
     pub pairs: usize,
@@ -161,7 +160,7 @@ pub fn read(store: &Path, hardware_id: &str) -> Result<Option<NoiseFile>, NoiseE
         return Err(NoiseError::NotNoise { path, reason: format!("the file is too large ({bytes} bytes)") });
     }
     let text = fs::read(&path).map_err(|source| NoiseError::File { path: path.clone(), source })?;
-    let file: NoiseFile = serde_json::from_slice(&text)
+    let file: NoiseFile = upgrade::parse(&text, upgrade::complete_noise)
         .map_err(|e| NoiseError::NotNoise { path: path.clone(), reason: e.to_string() })?;
     if file.schema_version != NOISE_SCHEMA_VERSION {
         return Err(NoiseError::NotNoise {
@@ -214,11 +213,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
         };
     };
     let entry = |label: &str| file.entries.iter().find(|e| e.workload == *workload && e.durability == label);
-    // Also look for a noise floor with unknown durability, because earlier releases did not read a remote cluster's
-    // flush settings.
-    let unknown =
-        document.remote.as_ref().map(|_| DurabilityMode::Unknown { acks: document.load.acks }.label());
-    if let Some(own) = entry(durability).or_else(|| entry(unknown.as_ref()?)) {
+    if let Some(own) = entry(durability).or_else(|| entry(&upgrade::earlier_durability_label(document)?)) {
         let disturbed = match own.disturbed {
             0 => String::new(),
             n => format!(", {n} of them with high CPU steal time or late sends"),

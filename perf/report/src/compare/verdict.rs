@@ -1,6 +1,9 @@
 //! Builds the comparison document from two sides. `--json` prints it, and the table and the HTML page are rendered
 //! from it.
 
+use std::path::Path;
+
+use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use text::exit;
@@ -15,9 +18,12 @@ use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::judge::{Figure, LimitVerdict, RunFacts};
 use crate::latency::figures::Percentiles;
+use crate::upgrade;
 
 /// Schema version of the comparison document.
 pub const COMPARISON_SCHEMA_VERSION: u32 = 1;
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A comparison and its supporting data.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -47,7 +53,6 @@ pub struct ComparisonDocument {
     /// The worst finding among the primary metrics. A candidate with a `failure` is never `faster` or `no_change`.
     pub finding: Finding,
     /// Why the candidate fails whatever its metrics show.
-    #[serde(default)]
     pub failure: Option<CandidateFailure>,
     /// Warnings about invalid runs, excluded runs and forced comparisons.
     pub warnings: Vec<String>,
@@ -119,7 +124,7 @@ pub struct SideDocument {
     /// The path given on the command line.
     pub path: String,
     /// The side's overrides, such as `partitions=6`, if its runs were made for this comparison.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     /// The first run's broker.
     pub broker: String,
@@ -130,7 +135,6 @@ pub struct SideDocument {
     /// Percentiles over the merged samples of all runs.
     pub merged: MergedLatencies,
     /// Whether the broker was saturated in any run.
-    #[serde(default)]
     pub saturated: bool,
 }
 
@@ -336,4 +340,22 @@ impl ComparisonDocument {
             Finding::Faster | Finding::NoChange => 0,
         }
     }
+}
+
+/// Reads a `comparison.json`.
+///
+/// # Errors
+/// If the file is missing or invalid, or has a different schema version.
+pub fn read(file: &Path) -> anyhow::Result<ComparisonDocument> {
+    let json = text::input::read(file, FILE_BYTES_MAX)?;
+    let document: ComparisonDocument = upgrade::parse(json.as_bytes(), upgrade::complete_comparison)
+        .with_context(|| format!("{} is not a valid comparison", file.display()))?;
+
+    let version = document.schema_version;
+    ensure!(
+        version == COMPARISON_SCHEMA_VERSION,
+        "{} has unsupported schema version {version}",
+        file.display()
+    );
+    Ok(document)
 }

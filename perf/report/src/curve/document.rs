@@ -48,7 +48,6 @@ pub struct CurveDocument {
     /// Name of the workload.
     pub workload: String,
     /// How a captured workload differs from its source.
-    #[serde(default)]
     pub workload_approximations: Vec<String>,
     /// Start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
@@ -68,13 +67,13 @@ pub struct CurveDocument {
     /// For a search, a copy of `sustainable`.
     pub found: Option<SearchResult>,
     /// The highest sustainable rate.
-    #[serde(default)]
     pub sustainable: SearchResult,
-    /// False if the file was saved by a release that ignored consumers and `--slo`.
-    #[serde(default)]
+    /// Whether the rates were assessed with their consumers and `--slo`.
     pub consumers_assessed: bool,
+    /// What the module `upgrade` changed in a saved sweep.
+    #[serde(skip)]
+    pub upgrade_note: Option<&'static str>,
     /// The load's rate plan, which the sweep replaced with constant rates.
-    #[serde(default)]
     pub ignored_rate_plan: Option<String>,
     /// Whether the sweep ended before testing its last rate.
     pub partial: bool,
@@ -101,7 +100,6 @@ pub struct SearchResult {
     /// The acknowledged throughput at that rate, in MB (10^6 bytes) of keys and values per second.
     pub mb_per_s: f64,
     /// The range in which the capacity lies.
-    #[serde(default)]
     pub range: CapacityRange,
     /// The next higher rate that was tested.
     pub next_records_per_s: Option<f64>,
@@ -131,6 +129,7 @@ impl CurveDocument {
             found: None,
             sustainable: SearchResult::default(),
             consumers_assessed: true,
+            upgrade_note: None,
             ignored_rate_plan: None,
             partial: false,
             points: Vec::new(),
@@ -256,10 +255,7 @@ impl CurveDocument {
                 self.points.iter().any(|point| point.held && validity::is_late(point.late_share)),
                 "the load generator was late at rates that passed, so their latencies are upper bounds",
             ),
-            (
-                !self.consumers_assessed,
-                "saved by a release that ignored consumers and --slo, so its rates were assessed again from their reports",
-            ),
+            (self.upgrade_note.is_some(), self.upgrade_note.unwrap_or_default()),
         ];
         let backlog =
             self.by_rate().into_iter().rev().filter(|(_, point)| point.held).find_map(|(_, point)| {

@@ -5,9 +5,9 @@ use std::{fs, io};
 
 use anyhow::{Context, ensure};
 
-use super::assessment::assess;
 use super::document::{CURVE_SCHEMA_VERSION, CurveDocument, POINTS_MAX};
-use super::point::{CurvePoint, LimitingFactor};
+use super::point::CurvePoint;
+use crate::upgrade;
 use crate::{Run, run};
 
 /// Maximum size of a `curve.json` file.
@@ -15,8 +15,7 @@ const CURVE_BYTES_MAX: u64 = 16 << 20;
 /// The longest file name on Linux.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Reads the `curve.json` in `dir`. If it was saved by a release that ignored consumers and `--slo`, its rates are
-/// assessed again.
+/// Reads the `curve.json` in `dir`.
 ///
 /// # Errors
 /// If the file cannot be read. The error is `InvalidData` if the file is too large, is malformed or has another
@@ -30,15 +29,13 @@ pub fn read(dir: &Path) -> io::Result<CurveDocument> {
         return Err(refused(format!("the file is too large ({bytes} bytes)")));
     }
     let mut curve = parse(&fs::read(&path)?).map_err(|error| refused(error.to_string()))?;
-    if !curve.consumers_assessed {
-        curve.points = curve.points.iter().map(|point| reassessed(dir, &curve, point)).collect();
-    }
+    upgrade::reassess_curve(&mut curve, |curve, point| read_run(dir, curve, point));
     curve.conclude();
     Ok(curve)
 }
 
 fn parse(json: &[u8]) -> anyhow::Result<CurveDocument> {
-    let curve: CurveDocument = serde_json::from_slice(json)?;
+    let curve: CurveDocument = upgrade::parse(json, upgrade::complete_curve)?;
     ensure!(
         curve.schema_version == CURVE_SCHEMA_VERSION,
         "unsupported schema version {}",
@@ -62,18 +59,4 @@ pub fn read_run(dir: &Path, curve: &CurveDocument, point: &CurvePoint) -> anyhow
     Some(run::read(&dir)?)
         .filter(|run| run.document.run_id.starts_with(&curve.run_id))
         .with_context(|| format!("{} belongs to another benchmark", dir.display()))
-}
-
-fn reassessed(dir: &Path, curve: &CurveDocument, point: &CurvePoint) -> CurvePoint {
-    let refused = point.stopped_by == Some(LimitingFactor::Refused);
-    match read_run(dir, curve, point) {
-        Ok(run) => assess(&run, &point.run, point.records_per_s, curve.limit.as_ref(), refused),
-        Err(_) if point.held => CurvePoint {
-            held: false,
-            stopped_by: Some(LimitingFactor::Incomplete),
-            reason: Some("consumers and --slo cannot be checked without the run's report".to_string()),
-            ..point.clone()
-        },
-        Err(_) => point.clone(),
-    }
 }

@@ -8,7 +8,7 @@
 //! | `trials` | Combines repeated trials, and derives the capacity range |
 //! | `assessment` | Decides whether a run's rate is sustainable |
 //! | `consumers` | Decides whether the consumers kept up |
-//! | `files` | Reads a sweep, and reassesses those of earlier releases |
+//! | `files` | Reads a sweep |
 
 mod assessment;
 mod consumers;

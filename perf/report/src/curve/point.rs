@@ -26,61 +26,46 @@ pub struct CurvePoint {
     /// Fraction of sends that were late, from 0 to 1.
     pub late_share: f64,
     /// Whether the run is noisy or invalid. If the rate passed nevertheless, its latencies are upper bounds.
-    #[serde(default)]
     pub invalid: bool,
     /// Whether the rate is sustainable.
     pub held: bool,
     /// Why the rate is not sustainable. `None` if it is sustainable, or if the run was interrupted.
     pub stopped_by: Option<LimitingFactor>,
     /// The reason in `stopped_by` as text, with the measured values.
-    #[serde(default)]
     pub reason: Option<String>,
     /// Scheduled send to acknowledgement.
     pub response_us: Option<Percentiles>,
     /// Scheduled send to the consumer.
     pub end_to_end_us: Option<Percentiles>,
     /// Response time percentiles that a latency limit requires but that are not in `response_us`.
-    #[serde(default)]
     pub other_response_us: BTreeMap<String, f64>,
     /// End-to-end percentiles that a latency limit requires but that are not in `end_to_end_us`.
-    #[serde(default)]
     pub other_end_to_end_us: BTreeMap<String, f64>,
     /// `None` without consumers.
-    #[serde(default)]
     pub consumers: Option<ConsumerProgress>,
     /// The growth of the journal backlog, if the results depend on it.
-    #[serde(default)]
     pub backlog: Option<BacklogGrowth>,
     /// How the replicas fell behind, even if they recovered and the rate passed.
-    #[serde(default)]
     pub replicas_note: Option<String>,
     /// How a client quota limited the run, if one did.
-    #[serde(default)]
     pub throttling: Option<String>,
     /// What could not be observed of the hosts, the replicas and the journal backlog.
-    #[serde(default)]
     pub monitoring_notes: Vec<String>,
     /// The failed checks of the broker hosts.
-    #[serde(default)]
     pub host_warnings: Vec<String>,
     /// The result of each `--slo`.
-    #[serde(default)]
     pub slo: Vec<SloResult>,
     /// CPU time of all brokers during the measurement, if it is known.
     pub cpu_seconds: Option<f64>,
     /// The CPU time per 10^9 acknowledged bytes, which equals nanoseconds per byte.
-    #[serde(default)]
     pub cpu_seconds_per_gb: Option<f64>,
     /// The run's subdirectory.
     pub run: String,
     /// Whether the broker was saturated, so that the latencies are mostly queueing time.
-    #[serde(default)]
     pub saturated: bool,
     /// The number of produce requests that the latencies come from.
-    #[serde(default)]
     pub requests: Option<u64>,
     /// The other trials of this rate.
-    #[serde(default)]
     pub repeats: Vec<CurvePoint>,
 }
 

@@ -6,6 +6,7 @@ use super::LimitingFactor::{Consumers, Data, Generator, Host, Incomplete, Latenc
 use super::*;
 use crate::RunReport;
 use crate::latency::percentile::Percentile;
+use crate::run::cause::InvalidCause;
 use crate::run::data::{CheckVerdict, Origin, Setting, SloResult};
 use crate::sample::sweep::SampleSystem;
 
@@ -146,7 +147,8 @@ fn a_rate_passes_only_if_every_limit_is_measured_and_met() {
 #[test]
 fn a_failure_that_the_load_generator_may_have_caused_is_inconclusive() {
     let late = |report: &mut RunReport| {
-        (report.validity.late_share, report.validity.reasons) = (0.5, vec!["late".into()])
+        report.validity.late_share = 0.5;
+        report.validity.add(InvalidCause::LateSends, "late");
     };
     assert_eq!(
         [500.0, 1_500.0, 2_500.0].map(|rate| factor(rate, late)),
@@ -188,7 +190,8 @@ fn records_in_flight_do_not_fail_a_rate() {
 #[test]
 fn clearing_a_backlog_from_the_warm_up_does_not_fail_a_rate() {
     let cleared = |report: &mut RunReport| {
-        (report.validity.achieved_share, report.validity.reasons) = (1.02, vec!["102 %".into()])
+        report.validity.achieved_share = 1.02;
+        report.validity.add(InvalidCause::MissedRate, "102 %");
     };
     assert_eq!(factor(500.0, cleared), None);
 }

@@ -97,7 +97,6 @@ pub struct HostUsage {
     /// `None` unless the broker's process is known and was sampled throughout the measurement.
     pub broker_process: Option<BrokerProcessUsage>,
     /// The usage over time. Longer runs have longer intervals.
-    #[serde(default)]
     pub timeline: Vec<HostInterval>,
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::entry::{IndexEntry, ReportKind};
 use crate::compare::saved_sweep;
 use crate::compare::trend::history::read_report;
-use crate::compare::verdict::{COMPARISON_SCHEMA_VERSION, ComparisonDocument};
+use crate::compare::verdict;
 use crate::versus::document;
 use crate::{curve, folder};
 
@@ -166,16 +166,6 @@ fn summarize(dir: &Path, file: &Path, kind: ReportKind) -> anyhow::Result<IndexE
             IndexEntry::of_sweep(&saved_sweep::read(dir).context("sweep.json is not a valid sweep")?)
         }
         ReportKind::Versus => IndexEntry::of_versus(&document::read(dir)?),
-        ReportKind::Comparison => {
-            let document: ComparisonDocument =
-                serde_json::from_str(&text::input::read(file, DOCUMENT_BYTES_MAX)?)
-                    .context("comparison.json is not a valid comparison")?;
-            let version = document.schema_version;
-            ensure!(
-                version == COMPARISON_SCHEMA_VERSION,
-                "comparison.json has unsupported schema version {version}"
-            );
-            IndexEntry::of_comparison(&document)
-        }
+        ReportKind::Comparison => IndexEntry::of_comparison(&verdict::read(file)?),
     })
 }

@@ -50,7 +50,6 @@ pub enum LoadShape {
 
 /// The interference that a run suffered. Amounts that are too small to matter are zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Noise {
     /// The share of the sends that were late.
     pub late_share: f64,

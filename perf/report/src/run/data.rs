@@ -110,7 +110,6 @@ pub struct WarmUpFacts {
     /// Number of partitions that had received no record by the end.
     pub untouched: u64,
     /// An earlier measurement of this load on this broker, with which the first window was compared.
-    #[serde(default)]
     pub before: Option<WarmWindowFacts>,
     /// The windows in chronological order.
     pub windows: Vec<WarmWindowFacts>,
@@ -187,15 +186,12 @@ pub struct LoadSettings {
     /// How long a producer may wait to fill a batch, in milliseconds.
     pub linger_ms: f64,
     /// Simulated network latency added to each round trip, in milliseconds.
-    #[serde(default)]
     pub rtt_ms: f64,
     /// The number of topics.
-    #[serde(default = "one_topic")]
     pub topics: u32,
     /// The number of partitions per topic. With topic profiles, it is that of the largest topic.
     pub partitions: u32,
     /// Partitions of all topics. `None` without topic profiles.
-    #[serde(default)]
     pub total_partitions: Option<u32>,
     /// Number of producers.
     pub producers: u32,
@@ -218,17 +214,11 @@ pub struct LoadSettings {
     /// Whether producers are idempotent.
     pub idempotence: bool,
     /// The transaction size, as a record count or a duration with its unit. `None` without transactions.
-    #[serde(default)]
     pub transaction: Option<String>,
     /// The security protocol: `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. `None` for unauthenticated plaintext.
-    #[serde(default)]
     pub security: Option<String>,
     /// Random seed for arrivals, sizes, keys and payloads.
     pub seed: u64,
-}
-
-fn one_topic() -> u32 {
-    1
 }
 
 impl LoadSettings {
@@ -364,15 +354,12 @@ pub struct BrokerFacts {
     /// The CPUs that the broker was pinned to.
     pub cores: Vec<u32>,
     /// Where the local brokers and their load generator ran.
-    #[serde(default)]
     pub placement: Vec<ProcessPlacement>,
     /// User and system CPU time during the measurement, in seconds.
     pub cpu_seconds: Option<f64>,
     /// The number of CPUs on which the local broker processes could work.
-    #[serde(default)]
     pub cpus_available: Option<usize>,
     /// The time that their threads ran or waited for a CPU, as a fraction (0 to 1) of the time of those CPUs.
-    #[serde(default)]
     pub runnable_share: Option<f64>,
     /// Highest resident memory seen, in bytes.
     pub rss_bytes_max: Option<u64>,
@@ -385,34 +372,26 @@ pub struct BrokerFacts {
     /// Time from start to the `ready` line, in milliseconds.
     pub ready_ms: Option<f64>,
     /// How long the benchmark waited for the brokers that it started to zero-fill their journals, in seconds.
-    #[serde(default)]
     pub journal_fill_wait_s: Option<f64>,
     /// What those brokers had left to fill when the wait ended, in bytes.
-    #[serde(default)]
     pub journal_unfilled_bytes: Option<u64>,
     /// The broker's internal stage timings during the measurement. `None` unless its admin endpoint is known.
     pub stages: Option<BrokerStages>,
     /// The load per core of each broker, if the benchmark started several.
-    #[serde(default)]
     pub nodes: Vec<NodeCores>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
     /// The shards of each local or remote Ringlog broker.
-    #[serde(default)]
     pub shards: Vec<BrokerShards>,
     /// Set if a known IOPS limit is too low for the number of shards.
     pub iops_shortage: Option<IopsShortage>,
     /// The Ringlog brokers that have cgroup limits, by node ID.
-    #[serde(default)]
     pub containers: Vec<BrokerContainer>,
     /// The failed checks of the `--broker-hosts`, each with the hosts that it applies to.
-    #[serde(default)]
     pub host_warnings: Vec<String>,
     /// How the benchmark set up the brokers on `--broker-hosts`.
-    #[serde(default)]
     pub tuning: Option<String>,
     /// Whether the benchmark started a JVM and measured it before its throughput was stable.
-    #[serde(default)]
     pub cold_jvm: bool,
 }
 
@@ -472,6 +451,7 @@ impl BrokerFacts {
 
 /// The machine properties that can affect results. Created by [`crate::host::machine::fingerprint`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// Also read from the `/host` page of a remote broker, which may be of any version.
 #[serde(default)]
 pub struct MachineFingerprint {
     /// An eight-digit hexadecimal hash of the properties that must match for two runs to be comparable.
@@ -530,8 +510,7 @@ pub struct SloResult {
     pub value: Option<f64>,
     /// Whether the limit was met. False if the figure was not measured or the run is partial.
     pub held: bool,
-    /// Whether the limit lies between the figure's bounds. Reports of earlier releases lack this.
-    #[serde(default)]
+    /// Whether the limit lies between the figure's bounds.
     pub open: Option<bool>,
 }
 

@@ -48,7 +48,6 @@ pub struct RunReport {
     /// The built-in workload that the run used; `None` for any other workload, or an edited copy.
     pub builtin_workload: Option<String>,
     /// How a captured workload differs from its source.
-    #[serde(default)]
     pub workload_approximations: Vec<String>,
     /// Start of the measurement, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
@@ -61,12 +60,10 @@ pub struct RunReport {
     /// Whether the figures cover only a part of the planned run.
     pub partial: bool,
     /// Why the report is partial, for example `interrupted`.
-    #[serde(default)]
     pub partial_reasons: Vec<String>,
     /// `valid`, `invalid` or `data_check_failed`.
     pub verdict: Verdict,
-    /// The result of [`Self::limited_by()`], for readers of `report.json`. Older reports lack it.
-    #[serde(default)]
+    /// The result of [`Self::limited_by()`], for readers of `report.json`.
     pub limited_by: Option<LimitedBy>,
     /// The command line that reproduces the run.
     pub command_line: String,
@@ -81,7 +78,6 @@ pub struct RunReport {
     /// Throughput of the catch-up consumers, which `throughput_read` excludes.
     pub catch_up: Option<Rates>,
     /// The backlog drain; `None` without `--catch-up-once`.
-    #[serde(default)]
     pub drain: Option<BacklogDrain>,
     /// The time taken to prepare the topic.
     pub setup: SetupTimes,
@@ -94,78 +90,55 @@ pub struct RunReport {
     /// Latency from a fetch request to its complete response.
     pub fetch_us: Option<Percentiles>,
     /// Load and latency by partition leader.
-    #[serde(default)]
     pub per_broker: Vec<BrokerLoad>,
     /// The partitions with the highest mean response time, slowest first.
-    #[serde(default)]
     pub slowest_partitions: Vec<SlowPartition>,
     /// The consumer lag over time. `None` unless consumers read the records as they were produced and the report
     /// includes every worker.
-    #[serde(default)]
     pub consumer_lag: Option<ConsumerLag>,
     /// Whether the followers kept up; `None` unless the topics are replicated.
-    #[serde(default)]
     pub replicas: Option<ReplicaHealth>,
     /// The marks on the timeline, in order of time.
-    #[serde(default)]
     pub events: Vec<TimelineEvent>,
     /// Transaction throughput and latency, or `None` without transactions.
-    #[serde(default)]
     pub transactions: Option<Transactions>,
     /// Commits, lag and rebalances; `None` unless consumers joined groups.
-    #[serde(default)]
     pub consumer_groups: Option<ConsumerGroups>,
     /// Deliveries and acknowledgements; `None` without share groups.
-    #[serde(default)]
     pub share_groups: Option<ShareStats>,
     /// Incremental and full fetches; `None` unless consumers asked for fetch sessions.
-    #[serde(default)]
     pub fetch_sessions: Option<load::FetchSessionCounts>,
-    /// The throttling by client quotas; `None` in reports of releases that did not measure it.
-    #[serde(default)]
+    /// The throttling by client quotas; `None` if it was not measured.
     pub throttling: Option<load::Throttling>,
     /// The size of the batches before compression, divided by their size as sent; `None` without compression.
-    #[serde(default)]
     pub compression_ratio: Option<f64>,
     /// The generator's threads and workers.
-    #[serde(default)]
     pub generator: GeneratorFacts,
     /// The cluster of a run with `--brokers`.
-    #[serde(default)]
     pub remote: Option<RemoteCluster>,
     /// The usage of each host; empty unless the run used SSH hosts.
-    #[serde(default)]
     pub hosts: Vec<HostUsage>,
     /// What could not be observed of the hosts, the replicas and the journal backlog.
-    #[serde(default)]
     pub monitoring_notes: Vec<String>,
     /// The causes of the worst intervals; `None` unless Ringlog brokers acknowledged records.
-    #[serde(default)]
     pub attribution: Option<Attribution>,
     /// The results of the data check.
     pub check: Check,
     /// Whether the run followed its schedule, and is therefore valid.
     pub validity: Validity,
     /// The local cluster and its replication cost, or `None` for a single broker.
-    #[serde(default)]
     pub cluster: Option<Cluster>,
     /// The commands of `--at` and their effects; `None` without any.
-    #[serde(default)]
     pub faults: Option<Faults>,
     /// The effect of leader loss during the run, or `None` if no partition lost its leader.
-    #[serde(default)]
     pub failover: Option<Failover>,
     /// The machine's hardware limits, or `None` if they were not measured.
-    #[serde(default)]
     pub floors: Option<Floors>,
     /// This run's metrics compared with the hardware limits. Empty without `floors`.
-    #[serde(default)]
     pub share_of_floor: Vec<FloorRatio>,
     /// The broker's CPU profile, or `None` unless it was requested.
-    #[serde(default)]
     pub profile: Option<Profile>,
     /// Disk activity, or `None` if the disk was not monitored.
-    #[serde(default)]
     pub disk: Option<DiskUse>,
     /// The broker under test.
     pub broker: BrokerFacts,
@@ -393,43 +366,32 @@ pub struct Validity {
     /// Fraction (0 to 1) of sends that were later than the allowed delay after their scheduled time.
     pub late_share: f64,
     /// The generator's send delay and the resulting error bounds. `None` in a closed loop.
-    #[serde(default)]
     pub send_delay: Option<SendDelay>,
     /// The achieved rate divided by the planned rate, or 1 in a closed loop.
     pub achieved_share: f64,
     /// The rate is off by more than the tolerance only because of records in flight at the edges of the measurement.
-    #[serde(default)]
     pub explained_by_in_flight: bool,
     /// The fraction of planned records that were rejected or received no response; 0 in a closed loop.
-    #[serde(default)]
     pub failed_share: f64,
-    /// The number of records that brokers rejected. Older reports lack it.
-    #[serde(default)]
+    /// The number of records that brokers rejected.
     pub rejected_records: Option<u64>,
     /// The generator's maximum throughput in MB/s of keys and values, measured against a null broker with the same
     /// load and CPUs. `None` if it was not measured.
-    #[serde(default)]
     pub generator_ceiling_mb_per_s: Option<f64>,
     /// The run's throughput as a fraction of the generator's maximum.
-    #[serde(default)]
     pub generator_ceiling_share: Option<f64>,
     /// Whether `generator_ceiling_share` is at least [`GENERATOR_SHARE_MAX`](super::data::GENERATOR_SHARE_MAX), so
     /// that the generator may have limited the results. Never set with `--share-of-limit`.
-    #[serde(default)]
     pub generator_bound: bool,
     /// Fraction of time that the hypervisor took from the two most affected CPUs in use; `None` if not monitored.
-    #[serde(default)]
     pub steal_share: Option<f64>,
     /// Fraction of the time of the CPUs in use that went to other programs and kernel threads.
-    #[serde(default)]
     pub others_share: Option<f64>,
     /// The reasons why the run is invalid, one sentence each. Empty for a valid run.
     pub reasons: Vec<String>,
-    /// The cause of each reason. Reports of earlier releases lack them, so read [`RunReport::invalid_causes`].
-    #[serde(default)]
+    /// The cause of each reason.
     pub causes: Vec<InvalidCause>,
-    /// Why the run is partial. Read [`RunReport::early_end`], for the same reason.
-    #[serde(default)]
+    /// Why the run is partial.
     pub early_end: Option<EarlyEnd>,
 }
 
@@ -449,7 +411,6 @@ pub struct IntervalDocument {
     /// Bytes read.
     pub bytes_out: u64,
     /// Bytes read by catch-up consumers, which `bytes_out` excludes.
-    #[serde(default)]
     pub bytes_caught_up: u64,
     /// Late sends.
     pub late_sends: u64,

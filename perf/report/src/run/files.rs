@@ -9,10 +9,10 @@ use hdrhistogram::Histogram;
 use load::histogram_math;
 
 use super::data::{Counts, Interval, LatencySet, SCHEMA_VERSION, latency_histogram};
-use super::document::RunReport;
 use super::samples::Run;
 use crate::folder;
 use crate::latency::hlog::{self, tagged};
+use crate::upgrade;
 
 /// Maximum size of a `report.json` file.
 const REPORT_BYTES_MAX: u64 = 64 << 20;
@@ -141,7 +141,7 @@ pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
 
 fn read_once(dir: &Path) -> Result<Run, ReadRunError> {
     let path = folder::current(dir, "report.json");
-    let document: RunReport = serde_json::from_slice(&bytes(&path, REPORT_BYTES_MAX)?)
+    let document = upgrade::parse_run(&bytes(&path, REPORT_BYTES_MAX)?)
         .map_err(|source| ReadRunError::NotAReport { path: path.clone(), source })?;
     if document.schema_version != SCHEMA_VERSION {
         return Err(ReadRunError::Schema { path, found: document.schema_version });

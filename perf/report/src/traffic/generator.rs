@@ -7,7 +7,6 @@ use crate::run::data::MachineFingerprint;
 
 /// The threads and processes that generated the load.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct GeneratorFacts {
     /// The threads of all workers.
     pub threads: Vec<GeneratorThread>,
@@ -21,7 +20,6 @@ pub struct GeneratorFacts {
 
 /// One generator thread during the measurement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct GeneratorThread {
     /// The index of the worker that ran the thread; 0 for a single process.
     pub worker: u32,
@@ -35,7 +33,6 @@ pub struct GeneratorThread {
 
 /// One worker of a distributed run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct WorkerFacts {
     /// The worker's index, from 0, which selects its slice of the load.
     pub index: u32,
@@ -58,7 +55,7 @@ impl GeneratorFacts {
         self.threads.iter().map(|thread| thread.busy_share).fold(0.0, f64::max)
     }
 
-    /// Returns whether the report has no generator details, as with reports of earlier versions.
+    /// Returns whether the report has no generator details.
     pub fn is_empty(&self) -> bool {
         self.threads.is_empty() && self.workers.is_empty()
     }

@@ -8,7 +8,6 @@ use crate::latency::figures::Percentiles;
 
 /// All consumer groups of a run during the measurement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct ConsumerGroups {
     /// `classic` or `consumer` (KIP-848).
     pub protocol: String,

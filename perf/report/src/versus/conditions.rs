@@ -19,7 +19,6 @@ const DRIFT_MAX: f64 = 0.2;
 
 /// What limited or disturbed one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct RunConditions {
     /// Whether the load had no planned rate, and so was meant to saturate the broker.
     pub closed_loop: bool,

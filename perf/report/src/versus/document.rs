@@ -17,6 +17,7 @@ use crate::run::document::RunReport;
 
 pub use super::conditions::RunConditions;
 pub use crate::host::health::HostHealth;
+use crate::upgrade;
 
 /// Schema version of `versus.json`. It is incremented when a documented key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -41,7 +42,6 @@ pub struct VersusReport {
     /// The machine that ran the comparison.
     pub machine: MachineFingerprint,
     /// The SSH hosts of the temporary clusters. Empty if the brokers ran on `machine`, or were already running.
-    #[serde(default)]
     pub hosts: Vec<HostDocument>,
     /// The CPUs of the broker under test. `all` if the brokers were not pinned.
     pub broker_cores: String,
@@ -108,7 +108,6 @@ pub struct HostDocument {
     /// The host's hardware and kernel.
     pub machine: MachineFingerprint,
     /// The disk's measured IOPS, and the warnings that [`VersusReport::host_notes`] lists.
-    #[serde(default)]
     pub health: HostHealth,
 }
 
@@ -217,10 +216,8 @@ pub struct SideDocument {
     /// Topic settings.
     pub topic: BTreeMap<String, String>,
     /// Broker settings that differ from the defaults, as `NAME=VALUE`.
-    #[serde(default)]
     pub settings: Vec<String>,
     /// The number of brokers, or `null` if it is unknown, as for an existing cluster.
-    #[serde(default)]
     pub nodes: Option<usize>,
 }
 
@@ -244,10 +241,8 @@ pub struct RowDocument {
     /// A description of the scenario.
     pub about: String,
     /// The parameter of `--vary`, and its value in this row.
-    #[serde(default)]
     pub varied: Option<(String, String)>,
     /// The brokers, their CPUs and the producers' linger, in words.
-    #[serde(default)]
     pub setup: String,
     /// The command line that reproduces this row.
     pub command: String,
@@ -265,13 +260,11 @@ pub struct RowDocument {
     pub duration_s: f64,
     /// The generator's maximum throughput for this load in MB/s, measured against a null broker on the same CPUs.
     /// `None` if it was not measured. A run that reaches half of this throughput gets a note.
-    #[serde(default)]
     pub ceiling_mb_per_s: Option<f64>,
     /// The scenario's runs in chronological order. A run shared with another scenario may be stored in that
     /// scenario's directory.
     pub slots: Vec<SlotDocument>,
     /// One run per side without CPU pinning, with Ringlog's first, or empty. These runs do not affect `results`.
-    #[serde(default)]
     pub unpinned: Vec<SlotDocument>,
     /// The row's metrics, with the headline metric first.
     pub results: Vec<ResultDocument>,
@@ -293,17 +286,14 @@ pub struct SlotDocument {
     /// Problems with the run, such as a missed rate or a warm-up that did not converge.
     pub notes: Vec<String>,
     /// Whether CPU steal time or late sends disturbed the run. `None` if there is no report.
-    #[serde(default)]
     pub disturbed: Option<bool>,
     /// What limited or disturbed the run.
-    #[serde(default)]
     pub conditions: RunConditions,
     /// The run's warm-up.
     pub warm_up: Option<WarmUpFacts>,
     /// The wait for an idle disk before the run.
     pub quiet: Option<DiskIdleWait>,
     /// A breakdown of the run's duration.
-    #[serde(default)]
     pub time: SlotTime,
     /// The maximum number of bytes that the run was allowed to write.
     pub bytes_max: u64,
@@ -392,25 +382,18 @@ pub struct ResultDocument {
     /// The factor by which Ringlog is better: `ours / theirs` if higher is better, and `theirs / ours` otherwise.
     pub times_better: Comparison,
     /// Why `times_better` must not be quoted. Tables and pages then omit it.
-    #[serde(default)]
     pub no_factor: Option<String>,
-    /// The verdict on Ringlog. Earlier releases did not store it.
-    #[serde(default)]
-    pub finding: Option<Finding>,
+    /// The verdict on Ringlog.
+    pub finding: Finding,
     /// Why the measured difference is no verdict.
-    #[serde(default)]
     pub no_verdict: Option<Reason>,
     /// The reason that `no_factor` describes.
-    #[serde(default)]
     pub no_factor_reason: Option<Reason>,
     /// The factor by which the better side is at least better, if noise or the load generator qualifies `times_better`.
-    #[serde(default)]
     pub at_least: Option<f64>,
     /// The range and marks of Ringlog's runs.
-    #[serde(default)]
     pub ours_runs: RunsSummary,
     /// The range and marks of the other side's runs.
-    #[serde(default)]
     pub theirs_runs: RunsSummary,
 }
 
@@ -471,9 +454,7 @@ impl RowDocument {
                     .times_better
                     .is_enough()
                     .then(|| result.times_better.smallest_seen(0.0)),
-                finding: result
-                    .finding
-                    .unwrap_or_else(|| result.times_better.finding(BetterDirection::Higher, 0.0)),
+                finding: result.finding,
                 no_verdict: result.no_verdict,
                 at_least: result.at_least,
                 runs: runs.collect(),
@@ -501,7 +482,10 @@ pub fn write<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> {
 /// Reads a finished row. Returns `None` if `path` does not exist.
 pub fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
     match std::fs::read_to_string(path) {
-        Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(|| path.display().to_string())?)),
+        Ok(text) => Ok(Some(
+            upgrade::parse(text.as_bytes(), upgrade::complete_row)
+                .with_context(|| path.display().to_string())?,
+        )),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(e).with_context(|| path.display().to_string()),
     }
@@ -514,7 +498,8 @@ pub fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
 pub fn read(dir: &Path) -> anyhow::Result<VersusReport> {
     let path = dir.join("versus.json");
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let document: VersusReport = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
+    let document: VersusReport = upgrade::parse(text.as_bytes(), upgrade::complete_versus)
+        .with_context(|| path.display().to_string())?;
     anyhow::ensure!(
         document.schema_version == SCHEMA_VERSION,
         "{} has schema version {}; this program reads {SCHEMA_VERSION}",

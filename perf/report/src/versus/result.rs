@@ -54,7 +54,7 @@ pub fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> Result
         theirs: side(Side::Theirs),
         times_better: compared.ratio,
         no_factor: no_factor.map(|reason| marks::no_factor(reason).to_string()),
-        finding: Some(compared.finding()),
+        finding: compared.finding(),
         no_verdict: compared.no_verdict,
         no_factor_reason: no_factor,
         at_least: compared.at_least,

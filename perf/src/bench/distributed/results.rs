@@ -53,6 +53,7 @@ pub(in crate::bench) struct WorkerFile {
     pub(in crate::bench) load: LoadSpec,
     pub(in crate::bench) summary: WorkerSummary,
     /// The worker's own report, which describes the load and the cluster.
+    #[serde(deserialize_with = "report::upgrade::deserialize_run")]
     pub(in crate::bench) report: RunReport,
     pub(in crate::bench) result: SliceResult,
 }

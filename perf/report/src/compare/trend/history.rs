@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use crate::compare::metric::LatencyMetric;
 use crate::run::data::SCHEMA_VERSION;
 use crate::run::{self, is_run};
+use crate::upgrade;
 use crate::{RunReport, folder};
 
 /// The maximum search depth, which is enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic
@@ -96,7 +97,7 @@ impl RunHistory {
 
 /// Reads a `report.json` without its time series.
 pub(crate) fn read_report(path: &Path) -> anyhow::Result<RunReport> {
-    let report: RunReport = serde_json::from_str(&text::input::read(path, REPORT_BYTES_MAX)?)
+    let report = upgrade::parse_run(text::input::read(path, REPORT_BYTES_MAX)?.as_bytes())
         .with_context(|| format!("{} is not a Ringlog report", path.display()))?;
     ensure!(
         report.schema_version == SCHEMA_VERSION,
