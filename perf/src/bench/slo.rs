@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use hdrhistogram::Histogram;
 use load::Outcome;
@@ -20,8 +21,7 @@ use crate::report::faults::Faults;
 use crate::report::percentile::Percentile;
 use crate::report::send_delay::lower_bound_ns;
 
-/// All keys of `report.json`. The schema test checks the report against the same list.
-const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
+static NUMBERS: LazyLock<Vec<String>> = LazyLock::new(report::run::numbers::paths);
 
 type HistogramOf = for<'a> fn(&'a Run, &'a Outcome) -> Option<&'a Histogram<u64>>;
 
@@ -151,10 +151,8 @@ fn resolve(name: &str) -> Result<String, String> {
     if histogram_percentile(&key).is_some() || is_figure(&key) {
         return Ok(key);
     }
-    let near = nearest(
-        name,
-        KEYS.lines().filter(|key| is_figure(key)).chain(METRICS.iter().map(|(known, _)| *known)),
-    );
+    let near =
+        nearest(name, NUMBERS.iter().map(String::as_str).chain(METRICS.iter().map(|(known, _)| *known)));
     let hint = near.map_or_else(
         || "write a name such as p99, end_to_end_p99 or throughput, or a path in report.json".to_string(),
         |near| format!("did you mean {near}?"),
@@ -203,10 +201,9 @@ pub(super) fn table<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sl
     limits.iter().map(|(key, limit)| Slo::new(key, limit).map_err(serde::de::Error::custom)).collect()
 }
 
-/// Returns whether `key` is the path of a scalar value in a report that is not inside a list.
+/// Returns whether `key` is the path of a number in a report that is not inside a list.
 fn is_figure(key: &str) -> bool {
-    let is_child = |other: &str| other.strip_prefix(key).is_some_and(|rest| rest.starts_with('.'));
-    !key.contains("[]") && KEYS.lines().any(|known| known == key) && !KEYS.lines().any(is_child)
+    NUMBERS.iter().any(|path| path == key)
 }
 
 #[cfg(test)]
@@ -299,6 +296,7 @@ mod tests {
     fn unknown_metric_is_rejected_with_a_suggestion() {
         let refused = |text: &str| text.parse::<Slo>().expect_err("a typo");
         assert!(refused("produce.response_us.p99x < 3ms").contains("did you mean produce.response_us.p9"));
+        assert!(refused("run_id < 3").contains("is not a metric"));
         assert!(refused("produce.response_us.p99 < soon").contains("not a time"));
         assert!(refused("produce.response_us.p99 = 3ms").contains("is not a limit"));
     }

@@ -3,3 +3,4 @@
 mod capacity;
 mod distributed_report;
 mod report;
+mod schema;

@@ -54,23 +54,6 @@ pub(crate) fn figures(page: &str) -> Vec<(String, String, String)> {
         .collect()
 }
 
-/// Collects the paths of all keys in `value`, using `[]` for array elements.
-fn key_paths(value: &Value, at: &str, out: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(fields) => {
-            for (name, field) in fields {
-                let path = if at.is_empty() { name.clone() } else { format!("{at}.{name}") };
-                out.insert(path.clone());
-                key_paths(field, &path, out);
-            }
-        }
-        Value::Array(elements) => {
-            elements.iter().for_each(|element| key_paths(element, &format!("{at}[]"), out))
-        }
-        _ => {}
-    }
-}
-
 #[test]
 fn page_values_match_report_json() {
     let (_dir, document, page) = written(&SAMPLE);
@@ -159,30 +142,6 @@ fn report_json_round_trips() {
     assert_eq!(serde_json::to_string(&back).expect("it serialises"), text);
     assert_eq!(back.verdict, Verdict::Valid);
     assert_eq!(back.check, document.check);
-}
-
-#[test]
-fn report_keys_match_the_golden_file() {
-    let (_dir, document, _) = written(&sample::with_drain(SAMPLE.clone()));
-    let mut keys = BTreeSet::new();
-    key_paths(&document, "", &mut keys);
-    let found: Vec<&str> = keys.iter().map(String::as_str).collect();
-    let golden: Vec<&str> = include_str!("../data/report_keys.txt").lines().collect();
-    assert_eq!(
-        found, golden,
-        "a change of keys is a change of schema: raise its version, describe it, then the golden file"
-    );
-}
-
-#[test]
-fn every_report_key_is_documented() {
-    let schema =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/report-schema.md"))
-            .expect("docs/reference/report-schema.md");
-    for path in include_str!("../data/report_keys.txt").lines() {
-        let name = path.rsplit('.').next().expect("a name");
-        assert!(schema.contains(&format!("`{name}`")), "{path} is not described");
-    }
 }
 
 #[test]

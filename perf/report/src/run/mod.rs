@@ -5,6 +5,7 @@
 //! | [`document`] | `report.json` |
 //! | [`data`] | Its verdict, settings, load, broker and machine |
 //! | [`cause`], [`limit`] | Why a run is invalid or partial, and which part limited it |
+//! | [`numbers`] | The paths of the numbers that an SLO can limit |
 //! | `samples` | A report together with its histograms |
 //! | `files` | Reads and writes a run's directory |
 
@@ -13,6 +14,7 @@ pub mod data;
 pub mod document;
 mod files;
 pub mod limit;
+pub mod numbers;
 mod samples;
 
 pub use files::{ReadRunError, is_run, read};
