@@ -68,7 +68,7 @@ fn main() -> anyhow::Result<()> {
     let document =
         render::sample::write_versus(&versus, |position, slowness| sample::slowed(200 + position, slowness))?;
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
-    std::fs::write(versus.join("index.html"), page::versus(&document, &versus))?;
+    std::fs::write(versus.join("index.html"), page::versus(&document, &versus, &page::Banner::None))?;
     println!("versus  {}", versus.join("index.html").display());
     write_index(&dir)
 }
@@ -113,7 +113,7 @@ fn write_sweep(dir: &Path) -> anyhow::Result<()> {
         render::save::run(&run, &folder)?;
         sets.push(runs::RunSet { label: Some(format!("{partitions}")), ..runs::read(&folder)? });
     }
-    std::fs::write(dir.join("sweep.html"), page::sweep("partitions", &sets, dir))?;
+    std::fs::write(dir.join("sweep.html"), page::sweep("partitions", &sets, dir, &page::Banner::None))?;
 
     let sources: Vec<_> = sets.into_iter().map(compare::source::Source::from).collect();
     let document = compare::overlay::OverlayDocument::new(&sources, String::new());
@@ -142,7 +142,7 @@ fn write_overlay(dir: &Path) -> anyhow::Result<()> {
         &CompareOptions { command_line, ..CompareOptions::default() },
     )?;
     std::fs::write(dir.join("overlay.json"), serde_json::to_string_pretty(&document)?)?;
-    std::fs::write(dir.join("overlay.html"), page::overlay(&document, &sources, dir))?;
+    std::fs::write(dir.join("overlay.html"), page::overlay(&document, &sources, dir, &page::Banner::None))?;
     println!("overlay {}", dir.join("overlay.html").display());
     Ok(())
 }

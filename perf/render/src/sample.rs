@@ -33,7 +33,7 @@ pub fn write_sweep(
     }
     document.max_records_per_s = document.limit.as_ref().map(|_| system.produce_max);
     document.conclude();
-    save::curve(dir, &document)?;
+    save::curve(dir, &document, &crate::page::Banner::None)?;
     Ok(SweepInput { dir: dir.to_path_buf(), name: None })
 }
 

@@ -6,7 +6,7 @@ use std::{fs, io};
 use report::curve::CurveDocument;
 use report::{Run, folder};
 
-use crate::page;
+use crate::page::{self, Banner};
 
 /// Writes a run's report, samples and page to `dir`, creating it if needed.
 ///
@@ -18,7 +18,7 @@ pub fn run(run: &Run, dir: &Path) -> io::Result<()> {
 
 /// Like [`run`], but the page reloads itself.
 pub fn interim_run(run: &Run, dir: &Path) -> io::Result<()> {
-    run.write_with_page(dir, &page::while_running(&page::page(run)))
+    run.write_with_page(dir, &page::interim(run))
 }
 
 /// Writes a page that the user can open before a run has any results.
@@ -43,9 +43,9 @@ pub fn withdraw_live_page(dir: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// If a file cannot be written.
-pub fn curve(dir: &Path, curve: &CurveDocument) -> io::Result<()> {
+pub fn curve(dir: &Path, curve: &CurveDocument, banner: &Banner) -> io::Result<()> {
     folder::write_atomically(&dir.join("curve.json"), serde_json::to_string_pretty(curve)? + "\n")?;
-    folder::write_atomically(&dir.join("index.html"), page::curve_in(curve, dir))
+    folder::write_atomically(&dir.join("index.html"), page::curve_in(curve, dir, banner))
 }
 
 #[cfg(test)]

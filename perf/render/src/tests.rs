@@ -19,7 +19,7 @@ fn warnings_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
     curve.points.push(assess(&run, "01", 500.0, None, false));
     curve.conclude();
     let dir = tempfile::tempdir().unwrap();
-    save::curve(dir.path(), &curve).unwrap();
+    save::curve(dir.path(), &curve, &page::Banner::None).unwrap();
     let inputs = [SweepInput { dir: dir.path().to_path_buf(), name: None }];
     let capacity = CapacityDocument::read(&inputs, String::new()).unwrap();
     for html in [page::page(&run), page::curve(&curve), page::capacity(&capacity, dir.path())] {
@@ -64,6 +64,6 @@ fn the_page_of_a_comparison_that_lost_records_says_so() {
     versus.rows.truncate(1);
     versus.rows[0].unpinned[0].verdict = "data_check_failed".to_string();
 
-    let html = page::versus(&versus, tempfile::tempdir().unwrap().path());
+    let html = page::versus(&versus, tempfile::tempdir().unwrap().path(), &page::Banner::None);
     assert!(html.contains("badge bad\">DATA CHECK FAILED"));
 }

@@ -51,7 +51,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     let stopped = experiment.stop();
     let sets = experiment.results()?;
     let has_enough = measured?;
-    experiment::write_page(&out, experiment::page_of(None, &sets, &out), false)?;
+    experiment::write_page(&out, experiment::page_of(None, &sets, &out, &render::page::Banner::None))?;
     if !has_enough {
         eprintln!("runs    {}", out.display());
         return stopped.map(|()| exit::INVALID);

@@ -236,7 +236,7 @@ fn judge(
             };
             // Write the JSON first, because the HTML page links to it.
             write(&out.join(name), format!("{json}\n"))?;
-            experiment::write_page(out, html(out), false)?;
+            experiment::write_page(out, html(out))?;
             if let Some(file) = &args.html {
                 write(file, html(file.parent().unwrap_or(Path::new(""))))?;
             }
@@ -275,7 +275,8 @@ fn judge(
         (serde_json::to_string_pretty(&document)?, FailedValue::notice(parameter, &document.failures));
     let table = Screen::output().shown(&overlay_text::render(&document, TextFormat::Plain));
     publish("sweep.json", json, table, &|here: &Path| {
-        page::with_notice(&page::sweep_by(&document.metrics, parameter, sets, here), &notice)
+        let banner = page::Banner::for_failures(parameter, &document.failures);
+        page::sweep_by(&document.metrics, parameter, sets, here, &banner)
     })?;
 
     if !notice.is_empty() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use render::compare::writer::TextFormat;
 use render::compare::{capacity, overlay, paired};
-use render::page;
+use render::page::{self, Banner};
 use report::compare::capacity::{CapacityDocument, SweepInput};
 use report::compare::import::{self, InputArgument, TimeUnit};
 use report::compare::overlay::{OverlayDocument, SOURCES_MAX};
@@ -78,7 +78,7 @@ pub(super) fn run(args: &CompareArgs) -> anyhow::Result<u8> {
             if matches!(error.downcast_ref(), Some(CompareError::Unlike(_) | CompareError::Broken(_))) =>
         {
             let overlay = OverlayDocument::new(&sources, command_line(args));
-            args.output.write_page(|here| page::overlay(&overlay, &sources, here))?;
+            args.output.write_page(|here| page::overlay(&overlay, &sources, here, &Banner::None))?;
             match &args.output.html {
                 Some(file) => eprintln!("charts without a verdict: {}", file.display()),
                 None => eprintln!("Add --overlay to see these runs side by side without a verdict."),
@@ -120,7 +120,7 @@ fn show_capacity(args: &CompareArgs, sweeps: &[SweepInput]) -> anyhow::Result<u8
 }
 
 fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocument) -> anyhow::Result<u8> {
-    args.output.write_page(|here| page::overlay(document, sources, here))?;
+    args.output.write_page(|here| page::overlay(document, sources, here, &Banner::None))?;
     args.output.print(document, |format| overlay::render(document, format))?;
     args.output.mention_page();
     if document.data_check_failed() && !args.force {

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use render::page;
-use report::compare::overlay::FailedValue;
+use render::page::{self, Banner};
 use report::compare::runs::RunSet;
 use report::compare::{saved_sweep, verdict};
 use report::{curve, folder, run, versus};
@@ -22,7 +21,7 @@ pub(super) struct PageArgs {
 pub(super) fn run(args: &PageArgs) -> anyhow::Result<()> {
     let dir = &args.dir;
     let html = if dir.join("versus.json").is_file() {
-        page::versus(&versus::document::read(dir)?, dir)
+        page::versus(&versus::document::read(dir)?, dir, &Banner::None)
     } else if dir.join("comparison.json").is_file() {
         let document = verdict::read(&dir.join("comparison.json"))?;
         page::comparison(&document, &read_runs(&dir.join("a"))?, &read_runs(&dir.join("b"))?, dir)
@@ -31,10 +30,10 @@ pub(super) fn run(args: &PageArgs) -> anyhow::Result<()> {
         for value in &sweep.sources {
             sets.push(RunSet { label: Some(value.name.clone()), ..read_runs(&value.dir(dir))? });
         }
-        let notice = FailedValue::notice(&sweep.parameter, &sweep.failures);
-        page::with_notice(&page::sweep_by(&sweep.metrics, &sweep.parameter, &sets, dir), &notice)
+        let banner = Banner::for_failures(&sweep.parameter, &sweep.failures);
+        page::sweep_by(&sweep.metrics, &sweep.parameter, &sets, dir, &banner)
     } else if dir.join("curve.json").is_file() {
-        page::curve_in(&curve::read(dir)?, dir)
+        page::curve_in(&curve::read(dir)?, dir, &Banner::None)
     } else {
         page::page(&run::read(dir)?)
     };

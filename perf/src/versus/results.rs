@@ -162,7 +162,7 @@ impl<'a> ComparisonResults<'a> {
     }
 
     /// Writes every row, `versus.json`, the page and the table.
-    pub(super) fn save(&mut self, is_running: bool) -> anyhow::Result<()> {
+    pub(super) fn save(&mut self, banner: &page::Banner) -> anyhow::Result<()> {
         let (suite, out, report) = (&self.plan.suite, self.out, &mut self.report);
         self.inputs.save()?;
         report.rows.sort_by_key(|row| suite.row.iter().position(|known| known.name == row.name));
@@ -173,7 +173,7 @@ impl<'a> ComparisonResults<'a> {
             report.started_unix_ms = report.started_unix_ms.min(row.started_unix_ms);
         }
         document::write(&out.join("versus.json"), report)?;
-        experiment::write_page(out, page::versus(report, out), is_running)?;
+        experiment::write_page(out, page::versus(report, out, banner))?;
         folder::write_atomically(&out.join("table.md"), table::markdown(report))
             .context("cannot write the table")
     }
@@ -281,7 +281,7 @@ mod tests {
             time: Default::default(),
         };
         results.add(&left(&results)[0], &failure, &BTreeMap::new());
-        results.save(false).unwrap();
+        results.save(&page::Banner::None).unwrap();
         assert_eq!((left(&results).len(), left(&open()).len()), (0, 4));
     }
 }

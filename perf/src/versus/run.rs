@@ -49,7 +49,7 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     results.report.rows.iter().filter(|row| !is_pending(&row.name)).for_each(table::print);
     let stop = crate::stop::on_signal_or_hangup()?;
     let measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
-    let measured = measured.and_then(|()| results.save(false));
+    let measured = measured.and_then(|()| results.save(&render::page::Banner::None));
     if out.join("versus.json").exists() {
         println!("report  {}", out.join("index.html").display());
         println!("table   {}", out.join("table.md").display());
@@ -59,7 +59,15 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     }
     // An interruption makes other steps fail too, but it is the cause.
     let measured = measured.or_else(|error| check_interrupt(&stop).and(Err(error)));
-    measured.inspect_err(|error| experiment::mark_unfinished(&out, error))?;
+    if let Err(error) = &measured
+        && out.join("versus.json").exists()
+    {
+        // The error is the cause to report, even if the page cannot be written.
+        let page = render::page::versus(&results.report, &out, &experiment::unfinished_banner(error));
+        let _ = experiment::write_page(&out, page);
+    }
+
+    measured?;
     Ok(exit_code(&results.report))
 }
 
@@ -127,8 +135,8 @@ fn measure<'a>(
         finished += 1;
         Ok(true)
     };
-    let measured = experiment::run_all(results, run_next, |results, is_running| {
-        if remaining(plan, results).len() < planned { results.save(is_running) } else { Ok(()) }
+    let measured = experiment::run_all(results, run_next, |results, banner| {
+        if remaining(plan, results).len() < planned { results.save(banner) } else { Ok(()) }
     });
 
     // The results are complete even if a topic remains on an existing cluster.

@@ -42,7 +42,7 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
     let dir = tempfile::tempdir().unwrap();
     let inputs = write_systems(dir.path()).unwrap();
     let search = curve::read(&inputs[0].dir).unwrap();
-    let html = page::curve_in(&search, &inputs[0].dir);
+    let html = page::curve_in(&search, &inputs[0].dir, &page::Banner::None);
     assert!(html.contains("The rate varies") && html.contains("href=\"01/index.html\""));
     let keys = [
         "sustainable.records_per_s",
@@ -158,7 +158,7 @@ fn a_sweep_plots_numbers_in_order_and_names_as_given() {
     ] {
         let sets: Vec<_> =
             values.iter().map(|&value| RunSet { label: Some(value.to_string()), ..set.clone() }).collect();
-        let html = page::sweep("x", &sets, dir.path());
+        let html = page::sweep("x", &sets, dir.path(), &page::Banner::None);
 
         let chart = html.split("</svg>").next().unwrap();
         let plotted: Vec<_> =

@@ -137,7 +137,8 @@ fn document_without_hosts_conditions_and_ranges_still_renders() {
     }
     let (dir, mut document, _) = drawn(|_| {});
     strip(&mut document);
-    let page = page::versus(&serde_json::from_value(document).expect("a document"), dir.path());
+    let page =
+        page::versus(&serde_json::from_value(document).expect("a document"), dir.path(), &page::Banner::None);
     assert!(page.contains("rows.0.results.0.times_better.median_ratio"));
 }
 
@@ -146,7 +147,11 @@ fn run_with_missing_files_is_reported_and_not_plotted() {
     let (dir, document, _) = drawn(|document| document.rows.truncate(2));
     let folder = document["rows"][0]["slots"][0]["folder"].as_str().expect("a folder");
     fs::remove_file(dir.path().join(folder).join("latency.hlog")).expect("removed");
-    let page = page::versus(&serde_json::from_value(document.clone()).expect("a document"), dir.path());
+    let page = page::versus(
+        &serde_json::from_value(document.clone()).expect("a document"),
+        dir.path(),
+        &page::Banner::None,
+    );
     assert!(page.contains("could not be read") && page.contains(folder));
     assert_eq!(runs_in_main_chart(&page), 9);
 }

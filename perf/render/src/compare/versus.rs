@@ -255,7 +255,11 @@ mod tests {
             let result = &mut document.rows[0].results[1];
             (result.at_least, result.no_factor) = (Some(1.5), withheld);
 
-            let page = crate::page::versus(&document, tempfile::tempdir().unwrap().path());
+            let page = crate::page::versus(
+                &document,
+                tempfile::tempdir().unwrap().path(),
+                &crate::page::Banner::None,
+            );
             for text in [results(&document.rows[0]), markdown(&document), page] {
                 assert!(text.contains("at least 1.50 times"), "{text}");
             }

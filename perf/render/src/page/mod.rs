@@ -24,7 +24,7 @@ use report::compare::runs::RunSet;
 use report::compare::verdict::ComparisonDocument;
 use report::curve::CurveDocument;
 
-pub use common::shell::{PAGE_BYTES_MAX, while_running, with_notice};
+pub use common::shell::{Banner, PAGE_BYTES_MAX};
 pub use compare::capacity::{curve_in, page as capacity};
 pub use compare::overlay::{page as overlay, sweep, sweep_by};
 pub use compare::trend::page as trend;
@@ -34,7 +34,12 @@ pub(crate) use run::layout::starting;
 
 /// Renders the HTML page of a run.
 pub fn page(run: &Run) -> String {
-    run::layout::page(run)
+    run::layout::page(run, &Banner::None)
+}
+
+/// Renders the HTML page of a run that is still going on.
+pub(crate) fn interim(run: &Run) -> String {
+    run::layout::page(run, &Banner::Running)
 }
 
 /// Renders the HTML page of a comparison. Its links to the runs are relative to the directory `here`.
@@ -44,10 +49,10 @@ pub fn comparison(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &
 
 /// Renders the HTML page of a search or a latency-versus-load curve in the current directory.
 pub fn curve(document: &CurveDocument) -> String {
-    curve_in(document, Path::new(""))
+    curve_in(document, Path::new(""), &Banner::None)
 }
 
 /// Renders the HTML page of a `bench versus` comparison. Samples are read from the run directories in `dir`.
-pub fn versus(document: &report::versus::document::VersusReport, dir: &Path) -> String {
-    compare::versus::page(document, dir)
+pub fn versus(document: &report::versus::document::VersusReport, dir: &Path, banner: &Banner) -> String {
+    compare::versus::page(document, dir, banner)
 }

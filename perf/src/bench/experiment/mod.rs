@@ -14,6 +14,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, bail, ensure};
 use load::Outcome;
+use render::page::Banner;
 
 use super::BenchArgs;
 use super::load_options::LoadOptions;
@@ -37,16 +38,17 @@ pub(crate) use variation::{Parameter, core_count, first_cpus};
 pub(super) const DIRTY_MAX: u64 = 16 << 20;
 
 /// The loop of every experiment. `run_next` chooses and measures a run, and returns whether to continue. `save`
-/// writes the results after each run, and with `is_running` unset after a failure. The caller writes the final results.
+/// writes the results, with the banner for their page, after each run and after a failure. The caller writes the final results.
 pub(crate) fn run_all<S>(
     state: &mut S,
     mut run_next: impl FnMut(&mut S) -> anyhow::Result<bool>,
-    mut save: impl FnMut(&mut S, bool) -> anyhow::Result<()>,
+    mut save: impl FnMut(&mut S, &Banner) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     loop {
+        let step = run_next(state).and_then(|has_more| save(state, &Banner::Running).map(|()| has_more));
+
         // A failed run is the cause to report, even if saving fails too.
-        let has_more = run_next(state).inspect_err(|_| drop(save(state, false)))?;
-        save(state, true)?;
+        let has_more = step.inspect_err(|error| drop(save(state, &unfinished_banner(error))))?;
         if !has_more {
             return Ok(());
         }
@@ -165,11 +167,11 @@ impl Experiment {
             }
         };
 
-        let save = |this: &mut Self, is_running| match &this.results()?[..] {
+        let save = |this: &mut Self, banner: &Banner| match &this.results()?[..] {
             [] => Ok(()),
-            sets => write_page(out, page_of(parameter, sets, out), is_running),
+            sets => write_page(out, page_of(parameter, sets, out, banner)),
         };
-        run_all(self, run_next, save).inspect_err(|error| mark_unfinished(out, error))
+        run_all(self, run_next, save)
     }
 
     fn run_variant(&mut self, index: usize, planned: usize) -> anyhow::Result<RunReport> {
@@ -257,16 +259,16 @@ pub(crate) fn interleaved<T>(mut variants: Vec<T>, repeat: u32) -> Vec<T> {
     variants
 }
 
-/// Replaces the page in `out`. The page of a running experiment reloads itself.
-pub(crate) fn write_page(out: &Path, html: String, is_running: bool) -> anyhow::Result<()> {
-    let (file, html) = (out.join("index.html"), if is_running { page::while_running(&html) } else { html });
+/// Replaces the page in `out`.
+pub(crate) fn write_page(out: &Path, html: String) -> anyhow::Result<()> {
+    let file = out.join("index.html");
     folder::write_atomically(&file, html).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Renders the page of a sweep over `parameter`, or else overlays the variants under their labels.
-pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path) -> String {
+pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path, banner: &Banner) -> String {
     if let Some(parameter) = parameter {
-        return page::sweep(parameter, sets, here);
+        return page::sweep(parameter, sets, here, banner);
     }
 
     let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
@@ -275,18 +277,13 @@ pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path) -> 
         warnings: Vec::new(),
         ..OverlayDocument::new(&sources, super::describe::as_typed())
     };
-    page::overlay(&document, &sources, here)
+    page::overlay(&document, &sources, here, banner)
 }
 
-/// States on the page in `out`, if there is one, that `error` ended the experiment.
-pub(crate) fn mark_unfinished(out: &Path, error: &anyhow::Error) {
+/// The banner for the page of an experiment that `error` ended.
+pub(crate) fn unfinished_banner(error: &anyhow::Error) -> Banner {
     let cause = if exit::code(error) == exit::INTERRUPTED { "Interrupted" } else { "Stopped by an error" };
-    let notice = format!("{cause}: this page shows only the runs until then.");
-
-    // The error is the cause to report, even if the page cannot be written.
-    if let Ok(html) = std::fs::read_to_string(out.join("index.html")) {
-        let _ = write_page(out, page::with_notice(&html, &notice), false);
-    }
+    Banner::Incomplete(format!("{cause}: this page shows only the runs until then."))
 }
 
 /// Prints the part that limited most of a variant's runs, with the evidence from the last such run.

@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use load::CALIBRATION;
 use load::clock::wall_ms;
 use load::plan::Pace;
+use render::page::Banner;
 
 use super::bisection::{self, Trial};
 use super::text;
@@ -162,11 +163,10 @@ impl Sweep {
         };
 
         // The sweep is saved as partial, so that a killed process leaves its results.
-        experiment::run_all(self, run_next, |this, is_running| {
+        experiment::run_all(self, run_next, |this, banner| {
             let Some(document) = &this.document else { return Ok(()) };
             let out = this.experiment.variants[0].session.out();
-            save(out, document)?;
-            experiment::write_page(out, std::fs::read_to_string(out.join("index.html"))?, is_running)
+            save(out, document, banner)
         })
     }
 
@@ -263,7 +263,7 @@ impl Sweep {
         let out = self.experiment.variants[0].session.out();
         let Some(mut document) = self.document else { return result.and(stopped).map(|()| 0) };
         document.partial = self.interrupted || result.is_err();
-        save(out, &document)?;
+        save(out, &document, &Banner::None)?;
         if self.json {
             println!("{}", serde_json::to_string_pretty(&document)?);
         } else {
@@ -296,8 +296,8 @@ fn flag_rate(session: &BenchSession, knobs: &LoadOptions) -> anyhow::Result<Opti
     }))
 }
 
-fn save(out: &Path, document: &CurveDocument) -> anyhow::Result<()> {
-    render::save::curve(out, document)
+fn save(out: &Path, document: &CurveDocument, banner: &Banner) -> anyhow::Result<()> {
+    render::save::curve(out, document, banner)
         .with_context(|| format!("cannot write curve.json to {}", out.display()))
 }
 

@@ -2,7 +2,8 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
+use report::compare::overlay::FailedValue;
 use report::{RunReport, identity};
 use text::units;
 
@@ -92,22 +93,38 @@ fn brokers(report: &RunReport) -> String {
     identity::size(count, report.broker.cpu_count().or_else(reported))
 }
 
-/// Makes a page reload itself until its file is replaced with the final page. `controls.js` does the reloading.
-pub fn while_running(html: &str) -> String {
-    with_banner(html, html! { p #running { "Unfinished: this page updates while the benchmark runs." } })
+/// The line at the top of a page whose results are not final.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Banner {
+    /// The results are complete.
+    None,
+    /// The benchmark is still running. `controls.js` reloads the page until its file is replaced with the final one.
+    Running,
+    /// Some results are missing, for this reason.
+    Incomplete(String),
 }
 
-/// Puts `notice` at the top of a page whose results are incomplete, unless the page already has one.
-pub fn with_notice(html: &str, notice: &str) -> String {
-    if notice.is_empty() || html.contains("<body><p id=\"incomplete\">") {
-        return html.to_owned();
+impl Banner {
+    /// Names the values of a sweep over `parameter` that failed, if any did.
+    pub fn for_failures(parameter: &str, failures: &[FailedValue]) -> Banner {
+        if failures.is_empty() {
+            Banner::None
+        } else {
+            Banner::Incomplete(FailedValue::notice(parameter, failures))
+        }
     }
-    with_banner(html, html! { p #incomplete { (shortened(notice, TEXT_SHOWN_MAX)) } })
 }
 
-/// Inserts `banner` into a finished page, because an experiment that fails has only the saved file.
-fn with_banner(page: &str, banner: Markup) -> String {
-    page.replacen("<body>", &format!("<body>{}", banner.0), 1)
+impl Render for Banner {
+    fn render(&self) -> Markup {
+        match self {
+            Banner::None => Markup::default(),
+            Banner::Running => {
+                html! { p #running { "Unfinished: this page updates while the benchmark runs." } }
+            }
+            Banner::Incomplete(reason) => html! { p #incomplete { (shortened(reason, TEXT_SHOWN_MAX)) } },
+        }
+    }
 }
 
 /// Wraps `sections` in an HTML document. Its content security policy forbids all network requests.
@@ -191,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn a_page_keeps_its_first_notice_as_text() {
-        let page = with_notice(&with_notice(&html("<body>", &[]), "<b>\u{1}first"), "second");
+    fn a_banner_starts_the_page_and_is_plain_text() {
+        let page = html("<body>", &[Banner::Incomplete("<b>\u{1}first".to_string()).render()]);
         assert!(page.contains("<body><p id=\"incomplete\">&lt;b&gt;\u{fffd}first</p><script>"));
     }
 

@@ -20,6 +20,7 @@ use crate::page::chart::overlay_chart::{classes, elided, key, name_cell};
 use crate::page::common::html::{address, concat, figure};
 use crate::page::common::listing::{approximations, run_link};
 use crate::page::common::shell;
+use crate::page::common::shell::Banner;
 use crate::page::common::table::{self, clipped, number};
 use crate::page::run::facts;
 
@@ -79,7 +80,7 @@ impl<'a> RateSeries<'a> {
 }
 
 /// Renders the page of the search or curve in `dir`, whose runs provide the load and the limit.
-pub fn curve_in(document: &CurveDocument, dir: &Path) -> String {
+pub fn curve_in(document: &CurveDocument, dir: &Path, banner: &Banner) -> String {
     let best = document.highest_sustainable();
     let shown = best.and_then(|best| document.points.iter().position(|point| std::ptr::eq(point, best)));
     let series = [RateSeries::read(&document.broker.name, document, dir, String::new(), shown)];
@@ -96,7 +97,7 @@ pub fn curve_in(document: &CurveDocument, dir: &Path) -> String {
     });
     let machine = html! { (facts::machine_card(&document.machine)) (facts::file("curve.json")) };
     page.details.push(("Machine and data", machine));
-    page.html()
+    page.html(banner)
 }
 
 /// Renders the capacity page. Its links to the runs are relative to the directory `here`.
@@ -128,7 +129,7 @@ pub fn page(document: &CapacityDocument, here: &Path) -> String {
     page.caveats.extend(each_once(own));
 
     page.details.insert(0, ("Histograms at one rate", rate_histograms::section(document, here, &mut budget)));
-    page.html()
+    page.html(&Banner::None)
 }
 
 fn parts<'a>(

@@ -18,6 +18,7 @@ use super::ratios::{self, Line, TableHeadings};
 use super::{overlay, variants};
 use crate::page::chart::broker_events::Marks;
 use crate::page::chart::heatmap::{HeatScale, heatmap};
+use crate::page::common::shell::Banner;
 use crate::page::common::table::cell;
 use crate::page::run::facts;
 
@@ -60,7 +61,7 @@ pub(crate) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
     page.details
         .push(("Settings that differ", overlay::differences(&OverlayDocument::new(&sources, String::new()))));
     page.method.extend(METHOD);
-    page.html()
+    page.html(&Banner::None)
 }
 
 fn metrics(document: &ComparisonDocument) -> Markup {

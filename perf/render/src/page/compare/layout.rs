@@ -6,6 +6,7 @@ use super::budget::RATE_PAGE_BYTES_MAX;
 use crate::page::chart::overlay_chart::highlight_rules;
 use crate::page::common::listing::note_list;
 use crate::page::common::shell;
+use crate::page::common::shell::Banner;
 use crate::page::common::table::clipped;
 use crate::page::run::facts::{self, shortened};
 
@@ -34,7 +35,7 @@ pub(crate) struct ComparisonPage<'a> {
 }
 
 impl ComparisonPage<'_> {
-    pub(crate) fn html(&self) -> String {
+    pub(crate) fn html(&self, banner: &Banner) -> String {
         let title = shortened(&self.title, 200);
         let chart = html! {
             @if let Some((class, word)) = self.badge { div.status { span.badge.(class) { (clipped(word)) } } }
@@ -47,6 +48,7 @@ impl ComparisonPage<'_> {
         let method = html! { (facts::explained("How to read this page", &terms)) (command(self.command)) };
 
         let body = html! {
+            (banner)
             style { (PreEscaped(STYLE)) }
             (highlight_rules(VARIANTS_MAX))
             (shell::first_screen(&title, &self.load, &self.result, chart))

@@ -13,21 +13,28 @@ use super::layout::ComparisonPage;
 use super::variants;
 use crate::page::chart::overlay_chart::{classes, key};
 use crate::page::common::html::{concat, figure, join};
+use crate::page::common::shell::Banner;
 use crate::page::common::table::{Table, cell, clipped, code, numeric, or_dash, table};
 
 /// Renders the overlay page. Its links to the runs are relative to the directory `here`.
-pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path) -> String {
-    parts(document, sources, here).html()
+pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path, banner: &Banner) -> String {
+    parts(document, sources, here).html(banner)
 }
 
 /// Renders the page of a sweep. Each set's label is its value of `parameter`. Links are relative to the directory
 /// `here`.
-pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path) -> String {
-    sweep_by(&[], parameter, sets, here)
+pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path, banner: &Banner) -> String {
+    sweep_by(&[], parameter, sets, here, banner)
 }
 
 /// Like [`sweep`], but leads with the first of `metrics`.
-pub fn sweep_by(metrics: &[String], parameter: &str, sets: &[RunSet], here: &Path) -> String {
+pub fn sweep_by(
+    metrics: &[String],
+    parameter: &str,
+    sets: &[RunSet],
+    here: &Path,
+    banner: &Banner,
+) -> String {
     let mut sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
     for source in &mut sources {
         source.facts.name = format!("{parameter}={}", source.facts.name);
@@ -52,7 +59,7 @@ pub fn sweep_by(metrics: &[String], parameter: &str, sets: &[RunSet], here: &Pat
         page.badge = page.badge.or(Some(Finding::Failed.badge()));
         page.result = format!("An SLO is not met with {parameter}={}. {}", values.join(","), page.result);
     }
-    page.html()
+    page.html(banner)
 }
 
 fn parts<'a>(document: &'a OverlayDocument, sources: &[Source], here: &Path) -> ComparisonPage<'a> {

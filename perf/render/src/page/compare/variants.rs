@@ -481,7 +481,12 @@ mod tests {
     #[test]
     fn a_sweep_plots_an_unlimited_rate_last_with_the_range_of_its_runs() {
         let dir = tempfile::tempdir().unwrap();
-        let html = crate::page::sweep("rate", &sets_at(dir.path(), &[0.0, 500.0, 100.0]), dir.path());
+        let html = crate::page::sweep(
+            "rate",
+            &sets_at(dir.path(), &[0.0, 500.0, 100.0]),
+            dir.path(),
+            &crate::page::Banner::None,
+        );
 
         let chart = html.split("</svg>").next().unwrap();
         let points = chart.split("<title>median at rate ").skip(1);
@@ -518,11 +523,14 @@ mod tests {
             label: Some(rate.to_string()),
             ..runs::read(&dir.path().join(run)).unwrap()
         });
-        assert!(!crate::page::sweep("rate", &sets, dir.path()).contains("SLO NOT MET"));
+        assert!(
+            !crate::page::sweep("rate", &sets, dir.path(), &crate::page::Banner::None)
+                .contains("SLO NOT MET")
+        );
 
         let slo = report::sample::distributed::run(7).document.slo.remove(0);
         sets[1].runs[0].document.slo = vec![SloResult { held: false, ..slo }];
-        let html = crate::page::sweep("rate", &sets, dir.path());
+        let html = crate::page::sweep("rate", &sets, dir.path(), &crate::page::Banner::None);
         for expected in ["SLO NOT MET", "not met with rate=5000. ", "MB/s (rate=5000, invalid)"] {
             assert!(html.contains(expected), "{expected}");
         }

@@ -24,6 +24,7 @@ use crate::page::PAGE_BYTES_MAX;
 use crate::page::chart::overlay_chart;
 use crate::page::common::html::{concat, join};
 use crate::page::common::listing::approximations;
+use crate::page::common::shell::Banner;
 use crate::page::common::table::{self, clipped, code, titled};
 use crate::page::run::facts::{self, shortened};
 
@@ -59,7 +60,7 @@ struct VersusVariant<'a> {
 }
 
 /// Renders the page. Samples are read from the run directories in `dir`.
-pub(crate) fn page(document: &VersusReport, dir: &Path) -> String {
+pub(crate) fn page(document: &VersusReport, dir: &Path, banner: &Banner) -> String {
     let rows = &document.rows[..document.rows.len().min(ROWS_SHOWN_MAX)];
     let parameter = rows.iter().find_map(|row| row.varied.as_ref()).map(|varied| varied.0.as_str());
     let scenarios = rows.iter().filter(|row| row.varied == rows[0].varied);
@@ -107,7 +108,7 @@ pub(crate) fn page(document: &VersusReport, dir: &Path) -> String {
         }
         page.details.push((row.title.as_str(), concat(body)));
     }
-    page.html()
+    page.html(banner)
 }
 
 /// The metric that all rows lead with, by its name in `--metric`.

@@ -1,7 +1,7 @@
 //! Renders the HTML page of a single run.
 
 use load::interval::coarsened;
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use report::latency::figures::Percentiles;
 use report::run::data::{Interval, LatencySet, SamplesOf};
 use report::run::document::IntervalDocument;
@@ -17,6 +17,7 @@ use crate::page::chart::curve::{Series, percentile_curve};
 use crate::page::chart::heatmap::{HeatScale, heatmap};
 use crate::page::chart::{distribution, interval_values, timeline};
 use crate::page::common::html::{concat, framed};
+use crate::page::common::shell::Banner;
 use crate::page::common::table::{
     TableCell, cell, mean_and_count, numeric, percentile_figures, percentile_headings, table,
 };
@@ -107,7 +108,7 @@ fn over_time(document: &RunReport) -> impl Iterator<Item = &'static Operation> {
 }
 
 /// Renders the page of a run.
-pub(crate) fn page(run: &Run) -> String {
+pub(crate) fn page(run: &Run, banner: &Banner) -> String {
     let Run { document, latency, intervals } = run;
     let title = facts::shortened(
         &format!(
@@ -142,6 +143,7 @@ pub(crate) fn page(run: &Run) -> String {
     shell::html(
         &title,
         &[
+            banner.render(),
             header::header(document, &chart),
             shell::folded(
                 "How this load differs from the captured traffic",
@@ -167,7 +169,7 @@ pub(crate) fn starting(title: &str) -> String {
     let title = facts::shortened(title, 300);
     let result = "The first results follow the warm-up and one report interval.";
     let screen = shell::first_screen(&title, "", result, Markup::default());
-    shell::while_running(&shell::html(&title, &[screen]))
+    shell::html(&title, &[Banner::Running.render(), screen])
 }
 
 fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> {
