@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use engine::node::LogDir;
 use serde::Serialize;
 use serde_json::json;
 
+use super::state::AdminState;
 use crate::config::HostProbe;
 
 /// The data that the `/host` endpoint is rendered from.
@@ -35,13 +35,18 @@ pub struct ShardSummary {
 impl HostPage {
     /// Renders `/host` as one JSON object. The node and cluster IDs let a client behind a port mapping verify which
     /// broker it reached.
-    pub(super) fn render(&self, cluster_id: Option<&str>, dirs: &[LogDir]) -> String {
-        let online = dirs.iter().filter(|dir| dir.status.lost_reason().is_none());
+    pub(super) fn render(&self, state: &AdminState) -> String {
+        let online = state.log_dirs().iter().filter(|dir| dir.status.lost_reason().is_none());
         let paths: Vec<&str> = online.map(|dir| dir.path.as_str()).collect();
         let host = self.probe.map(|probe| probe(Path::new(&paths.join(","))));
 
-        let page =
-            json!({ "node_id": self.node_id, "cluster_id": cluster_id, "shards": self.shards, "host": host });
+        let page = json!({
+            "node_id": self.node_id,
+            "cluster_id": state.cluster_id(),
+            "shards": self.shards,
+            "io_fallback_warning": state.io_setup().and_then(|setup| setup.fallback_warning.as_ref()),
+            "host": host,
+        });
         format!("{page}\n")
     }
 }

@@ -47,3 +47,4 @@ pub use memory::MemoryMetrics;
 pub use publisher::start_core_tasks;
 pub use routes::Routes;
 pub use state::AdminState;
+pub(crate) use state::IoSetup;

@@ -69,7 +69,7 @@ impl Routes {
                 Ok(page) => (StatusCode::OK, page),
                 Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot encode the histograms: {error}\n")),
             },
-            "/host" => (StatusCode::OK, self.host.render(state.cluster_id(), state.log_dirs())),
+            "/host" => (StatusCode::OK, self.host.render(state)),
             "/stages" => (StatusCode::OK, stages::render(self.host.node_id, state)),
             "/metrics" => (StatusCode::OK, metrics(state, &self.memory, self.has_durable_replicas)),
             "/damage" => (StatusCode::OK, state.read().iter().map(|core| &*core.damage).collect()),
@@ -110,6 +110,9 @@ fn metrics(state: &AdminState, memory: &MemoryMetrics, has_durable_replicas: boo
     log_dirs::render(&mut page, state.log_dirs(), &reports, has_durable_replicas);
     memory.render(&mut page, &reports);
     process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));
+    if let Some(setup) = state.io_setup() {
+        process::render_registered_buffers(&mut page, setup.has_registered_buffers);
+    }
     process::render(&mut page);
     client_metrics::render(&mut page, &state.client_metrics());
     page

@@ -132,6 +132,15 @@ pub struct AdminState {
     log_dirs: Vec<LogDir>,
     cluster_id: OnceLock<String>,
     telemetry: OnceLock<Arc<ClientTelemetry>>,
+    io_setup: OnceLock<IoSetup>,
+}
+
+/// How the cores' I/O was set up at startup.
+#[derive(Debug)]
+pub(crate) struct IoSetup {
+    pub(crate) has_registered_buffers: bool,
+    /// Why the broker uses epoll although `server.ring` prefers io_uring.
+    pub(crate) fallback_warning: Option<String>,
 }
 
 impl AdminState {
@@ -150,7 +159,17 @@ impl AdminState {
             log_dirs,
             cluster_id: OnceLock::new(),
             telemetry: OnceLock::new(),
+            io_setup: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn set_io_setup(&self, setup: IoSetup) {
+        self.io_setup.get_or_init(|| setup);
+    }
+
+    /// `None` until all cores run.
+    pub(super) fn io_setup(&self) -> Option<&IoSetup> {
+        self.io_setup.get()
     }
 
     /// The cluster id, once a core has published its statistics.

@@ -14,6 +14,7 @@ use super::mailboxes::Mailboxes;
 use super::ports::CoreSockets;
 use super::serve::{self, BootHandoff, BrokerContext, CoreParts};
 use super::stage::LifecycleStage;
+use crate::admin::IoSetup;
 
 /// How often the main thread checks for a stop signal while it waits for the cores.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -40,7 +41,8 @@ pub(super) fn start_cores(
             report: report.clone(),
         },
     );
-    let mut idle = io_backend::prepare(&shared.config, &shared.memory, cpus)?.into_iter();
+    let (idle, fallback_warning) = io_backend::prepare(&shared.config, &shared.memory, cpus)?;
+    let mut idle = idle.into_iter();
     let mut next_idle = || idle.next().expect("each core has an executor");
     let mut cores = Vec::with_capacity(cpus.len());
     let zero = parts.next().expect("a broker has at least one core");
@@ -57,6 +59,9 @@ pub(super) fn start_cores(
             let registration = booted.registration.clone();
             cores.push(next_idle().run(move || serve::further(part, seed, registration)));
         }
+
+        let has_registered_buffers = io_backend::has_registered_buffers(&cores);
+        shared.board.set_io_setup(IoSetup { has_registered_buffers, fallback_warning });
 
         let mut every_core = |step: &str| {
             (0..shared.setup.cores)

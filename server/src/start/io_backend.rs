@@ -1,5 +1,4 @@
 //! Prepares the executors on the fastest I/O backend that all of them can use, and logs why it is not a faster one.
-//! `ringlog bench` searches the log for the text of this module's two warnings.
 
 use engine::memory::MemoryPlan;
 use runtime::executor::{self, Cpu, Executor, ExecutorSettings, IdleExecutor, RingKind, RingPlan};
@@ -14,11 +13,15 @@ pub(super) fn ring_plan(config: &Config, memory: &MemoryPlan) -> RingPlan {
 }
 
 /// Prepares one executor for each entry of `cpus`. If locked memory runs out, starts over with the smallest rings, and
-/// then with epoll.
+/// then with epoll. Also returns the warning that was logged for that fallback.
 ///
 /// # Errors
 /// If an executor cannot start, and `server.ring` allows no backend that would help.
-pub(super) fn prepare(config: &Config, memory: &MemoryPlan, cpus: &[Cpu]) -> Result<IdleCores, StartError> {
+pub(super) fn prepare(
+    config: &Config,
+    memory: &MemoryPlan,
+    cpus: &[Cpu],
+) -> Result<(IdleCores, Option<String>), StartError> {
     let plan = ring_plan(config, memory);
     let attempt = |ring, plan: RingPlan| {
         executor::prepare_all(cpus.iter().enumerate().map(|(id, cpu)| ExecutorSettings {
@@ -44,7 +47,7 @@ pub(super) fn prepare(config: &Config, memory: &MemoryPlan, cpus: &[Cpu]) -> Res
             });
             match prepared {
                 Err(error) if error.is_memory_short() => shortage(plan, cpus.len()),
-                prepared => return Ok(prepared?),
+                prepared => return Ok((prepared?, None)),
             }
         }
     };
@@ -52,8 +55,9 @@ pub(super) fn prepare(config: &Config, memory: &MemoryPlan, cpus: &[Cpu]) -> Res
         return Err(StartError::precondition(format!("{reason}, or set server.ring=epoll")));
     }
     let cores = attempt(RingKind::Epoll, plan)?;
-    tracing::warn!("falling back to epoll, which is slower but equally durable, because {reason}");
-    Ok(cores)
+    let warning = format!("falling back to epoll, which is slower but equally durable, because {reason}");
+    tracing::warn!("{warning}");
+    Ok((cores, Some(warning)))
 }
 
 fn shortage(plan: RingPlan, shards: usize) -> String {
@@ -64,6 +68,10 @@ fn shortage(plan: RingPlan, shards: usize) -> String {
         plan.bytes_needed() / 1024,
         if shards == 1 { "shard" } else { "shards" },
     )
+}
+
+pub(super) fn has_registered_buffers<T>(cores: &[Executor<T>]) -> bool {
+    cores.iter().all(|core| core.started().registered)
 }
 
 /// Logs the slower modes that the running cores use.
@@ -82,7 +90,7 @@ pub(super) fn log<T>(config: &Config, memory: &MemoryPlan, cores: &[Executor<T>]
         ),
         Some(RingKind::Own) | None => {}
     }
-    if cores.iter().any(|core| !core.started().registered) {
+    if !has_registered_buffers(cores) {
         tracing::warn!(
             "the limit on locked memory is too low to register the I/O buffers, so disk I/O uses slightly more CPU; \
              raise it with `ulimit -l` to {} KiB for each such broker of this user",
