@@ -4,7 +4,7 @@ use client::exit::of_client;
 use load::LoadError;
 pub use text::exit::*; // ALIAS
 
-use crate::bench::{child, disk};
+use crate::bench::disk;
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
 
@@ -24,9 +24,6 @@ pub fn code(error: &anyhow::Error) -> u8 {
         }
         if let Some(NoiseError::TooFew { .. }) = cause.downcast_ref::<NoiseError>() {
             return INVALID;
-        }
-        if let Some(not_ready) = cause.downcast_ref::<child::BrokerStartError>() {
-            return not_ready.code.and_then(|c| u8::try_from(c).ok()).filter(|c| *c != 0).unwrap_or(FAILED);
         }
         if let Some(e) = cause.downcast_ref::<LoadError>() {
             return of_load(e);
@@ -79,7 +76,7 @@ mod tests {
             source: io::ErrorKind::ConnectionRefused.into(),
         };
         let refusal = disk::DiskCheckError::InMemory { dir: PathBuf::new() };
-        let not_ready = child::BrokerStartError { code: Some(3), said: "the port is taken".to_string() };
+        let not_ready = RunFailed { code: PRECONDITION, message: "the port is taken".to_string() };
         let cases: [(anyhow::Error, u8); 7] = [
             (anyhow!("anything"), FAILED),
             (UsageError::new("bad flag").into(), USAGE),

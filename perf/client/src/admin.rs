@@ -135,6 +135,12 @@ impl AdminEndpoint {
         })
     }
 
+    /// Returns the address that the endpoint was created with.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.at
+    }
+
     /// Returns the body of a successful response.
     pub fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
         let (status, body) = self.send(method, path)?;

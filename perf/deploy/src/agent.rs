@@ -91,13 +91,10 @@ impl Agent {
             AgentRequest::AwaitIdleDisk { dirty_max, max } => {
                 let disk = self.disk.clone().context("the agent is not watching a disk")?;
                 self.respond_later(move || {
-                    let mut disk = disk.lock().expect("waiting does not panic");
-                    disk.set_limits(dirty_max, max);
-                    let waited = disk.await_space();
-                    disk.wait(waited)
+                    disk.lock().expect("waiting does not panic").await_idle(dirty_max, max)
                 })?;
             }
-            AgentRequest::Start(launch) => self.broker = Some(SupervisedBroker::new(*launch)?),
+            AgentRequest::Start(launch) => self.broker = Some(SupervisedBroker::new(*launch, None)?),
             AgentRequest::Stop => {
                 self.forward_log();
                 self.broker = None;

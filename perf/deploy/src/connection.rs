@@ -1,9 +1,8 @@
-//! The coordinator's connection to one agent.
+//! The coordinator's connection to the agent on an SSH host.
 
 use std::fs::File;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::ChildStdout;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,17 +18,8 @@ use super::protocol::{AgentMessage, AgentRequest};
 use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 use crate::ssh::{HostOptions, SshProcess};
 
-/// The name of this machine in messages.
-pub(super) const LOCAL_HOST: &str = "localhost";
-
 /// Polling interval while waiting for an agent. It limits the precision of a broker's start time.
 pub(super) const POLL: Duration = Duration::from_millis(2);
-
-#[derive(Debug)]
-enum AgentProcess {
-    Local(Child),
-    Ssh(SshProcess),
-}
 
 /// The state that the reading thread updates.
 #[derive(Debug, Default)]
@@ -50,21 +40,10 @@ pub(super) struct AgentConnection {
     reader: JoinHandle<Option<()>>,
     liveness: Liveness,
     timeout: Duration,
-    process: Mutex<AgentProcess>,
+    ssh: Mutex<SshProcess>,
 }
 
 impl AgentConnection {
-    pub(super) fn local() -> anyhow::Result<AgentConnection> {
-        let mut command =
-            Command::new(std::env::current_exe().context("cannot locate the ringlog executable")?);
-        // In its own process group, the broker survives Ctrl-C until the load has finished its report.
-        command.args(["bench", "host-agent"]).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().context("cannot start ringlog bench host-agent")?;
-        let (input, output) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
-        // A local pipe always closes with its process, so silence only means that the process is suspended.
-        AgentConnection::new(LOCAL_HOST, AgentProcess::Local(child), input, output, Duration::MAX)
-    }
-
     /// Starts the login without waiting for it.
     pub(super) fn over_ssh(
         options: &HostOptions,
@@ -72,25 +51,25 @@ impl AgentConnection {
         binary: &str,
     ) -> anyhow::Result<AgentConnection> {
         let (ssh, input, output) = SshProcess::spawn_ringlog(options, host, binary, "host-agent")?;
-        AgentConnection::new(host, AgentProcess::Ssh(ssh), input, output, options.timeout)
-    }
+        let liveness = Liveness::new();
+        let inbox = Arc::default();
 
-    fn new(
-        host: &str,
-        process: AgentProcess,
-        input: ChildStdin,
-        output: ChildStdout,
-        timeout: Duration,
-    ) -> anyhow::Result<AgentConnection> {
-        let (requests, liveness, inbox) = (spawn_writer(input)?, Liveness::new(), Arc::default());
-        let (messages, shared) = (MessageReader::new(output, &liveness), Arc::clone(&inbox));
-        let is_ssh = matches!(process, AgentProcess::Ssh(_));
-        let reader = thread::Builder::new()
-            .name("agent-read".to_owned())
-            .spawn(move || read(messages, is_ssh, &shared))?;
-        let process = Mutex::new(process);
-        let agent =
-            AgentConnection { host: host.to_owned(), requests, inbox, reader, liveness, timeout, process };
+        let messages = MessageReader::new(output, &liveness);
+        let shared = Arc::clone(&inbox);
+        let reader =
+            thread::Builder::new().name("agent-read".to_owned()).spawn(move || read(messages, &shared))?;
+
+        let timeout = options.timeout;
+        let requests = spawn_writer(input)?;
+        let agent = AgentConnection {
+            host: host.to_owned(),
+            requests,
+            inbox,
+            reader,
+            liveness,
+            timeout,
+            ssh: Mutex::new(ssh),
+        };
         agent.send(AgentRequest::Timeout(timeout));
         Ok(agent)
     }
@@ -109,13 +88,18 @@ impl AgentConnection {
     pub(super) fn response<T: DeserializeOwned>(&self, stop: &AtomicBool) -> anyhow::Result<T> {
         loop {
             check_interrupt(stop)?;
-            if let Some(value) = lock(&self.inbox).response.take() {
-                return serde_json::from_value(value)
-                    .with_context(|| format!("{}: invalid response", self.host));
+            if let Some(response) = self.try_response()? {
+                return Ok(response);
             }
-            self.check()?;
             thread::sleep(POLL);
         }
+    }
+
+    /// Returns the response to the last request, if it has arrived.
+    pub(super) fn try_response<T: DeserializeOwned>(&self) -> anyhow::Result<Option<T>> {
+        let response = lock(&self.inbox).response.take();
+        let Some(value) = response else { return self.check().map(|()| None) };
+        serde_json::from_value(value).map(Some).with_context(|| format!("{}: invalid response", self.host))
     }
 
     pub(super) fn call<T: DeserializeOwned>(
@@ -144,10 +128,7 @@ impl AgentConnection {
                 (exit::CONNECTION, format!("the SSH connection was silent for {:?}", self.timeout))
             });
         }
-        Some(match &mut *lock(&self.process) {
-            AgentProcess::Local(_) => (exit::FAILED, "ringlog bench host-agent has exited".to_owned()),
-            AgentProcess::Ssh(ssh) => ssh.diagnose(),
-        })
+        Some(lock(&self.ssh).diagnose())
     }
 }
 
@@ -158,17 +139,11 @@ impl Drop for AgentConnection {
         while !self.reader.is_finished() && self.liveness.silence() < self.timeout {
             thread::sleep(POLL);
         }
-        if let AgentProcess::Local(child) = &mut *lock(&self.process) {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 
-fn read(mut messages: MessageReader<ChildStdout>, is_ssh: bool, inbox: &Mutex<Inbox>) -> Option<()> {
-    if is_ssh {
-        messages.version().ok()??;
-    }
+fn read(mut messages: MessageReader<ChildStdout>, inbox: &Mutex<Inbox>) -> Option<()> {
+    messages.version().ok()??;
     loop {
         let message = messages.message().ok()??;
         let mut inbox = lock(inbox);

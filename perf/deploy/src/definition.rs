@@ -24,6 +24,10 @@ pub struct BrokerDefinition {
     /// The definition's directory. Set by `read`.
     #[serde(skip)]
     pub here: PathBuf,
+    /// Whether the broker runs as if the user had started it: in the user's directory, so that settings may have
+    /// relative paths, and until a graceful shutdown. Set by [`BrokerDefinition::attached_ringlog`].
+    #[serde(skip)]
+    pub is_attached: bool,
     /// The broker's name for display.
     pub title: String,
     /// The broker's version.
@@ -162,6 +166,28 @@ impl BrokerDefinition {
             peer.version = version_of(&program)?;
         }
         Ok(peer)
+    }
+
+    /// Returns the definition of the Ringlog brokers that a benchmark starts on this machine by default. They run
+    /// `binary`, or else this executable.
+    ///
+    /// # Errors
+    /// If `binary` is not a Ringlog binary.
+    pub fn attached_ringlog(binary: Option<&Path>) -> anyhow::Result<BrokerDefinition> {
+        // The embedded file is used even in a checkout, so that a plain benchmark runs no command from its directory.
+        let mut definition: BrokerDefinition = toml::from_str(include_str!("../../peers/ringlog.toml"))?;
+        definition.name = "ringlog".to_owned();
+        definition.version = text::version::build().to_owned();
+        definition.tuning = None;
+        definition.is_attached = true;
+        definition.start.command.push("--stop-at-eof".to_owned());
+
+        if let Some(binary) = binary {
+            definition.version =
+                crate::binary::version_of(binary).map_err(UsageError::because)?.replacen("ringlog ", "", 1);
+            definition.start.command[0] = binary.display().to_string();
+        }
+        Ok(definition)
     }
 
     /// Makes Ringlog's definition run `binary`, if given, which is then copied to the hosts like any other package.

@@ -3,15 +3,15 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use report::run::data::MachineFingerprint;
-use serde::de::DeserializeOwned;
+use text::default_dirs;
 use text::exit::{PreconditionError, UsageError};
 
-use super::cluster::RunningCluster;
-use super::connection::{AgentConnection, LOCAL_HOST};
+use super::connection::AgentConnection;
 use super::disk_idle::DiskIdleWait;
 use super::health::HostHealth;
 use super::launch::{BrokerPlacement, ClusterSpec};
@@ -19,45 +19,83 @@ use super::package::BrokerPackage;
 use super::preflight::{self, PreparedHosts};
 use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
+use super::running::RunningCluster;
 use super::space;
 use crate::certificate::Certificate;
+use crate::definition::BrokerDefinition;
+use crate::disk_idle::DiskIdleMonitor;
+use crate::local_data::{LocalData, scratch_parent};
+use crate::scratch::remove_abandoned;
 use crate::ssh::{HostOptions, PORTS_PER_BROKER};
 use crate::topology::CpuTopology;
 
 const LOOPBACK: &str = "127.0.0.1";
+
+/// The name of this machine in reports.
+const LOCAL_HOST: &str = "localhost";
 
 /// Hosts that are ready to run brokers.
 #[derive(Debug)]
 pub struct Deployment {
     /// `None` on this machine.
     ssh: Option<(HostOptions, PreparedHosts)>,
-    /// One for each broker host.
+    /// One for each SSH host, or the disks of this machine.
     disks: Vec<DataDisk>,
 }
 
-/// A directory for scratch directories, and the agent that watches its disk, also while no cluster is running.
+/// A host's directory for brokers' data. Its disk is watched also while no cluster is running.
 #[derive(Debug)]
 struct DataDisk {
     dir: PathBuf,
     facts: HostFacts,
-    agent: AgentConnection,
+    watcher: DiskWatcher,
+}
+
+#[derive(Debug)]
+enum DiskWatcher {
+    Local(Mutex<DiskIdleMonitor>),
+    Agent(AgentConnection),
 }
 
 impl DataDisk {
     fn open(agent: AgentConnection, dir: PathBuf, stop: &AtomicBool) -> anyhow::Result<DataDisk> {
         let facts = agent.call(AgentRequest::Inspect { dir: dir.clone() }, stop)?;
         agent.call::<()>(AgentRequest::WatchDisk { dir: dir.clone() }, stop)?;
-        Ok(DataDisk { dir, facts, agent })
+        Ok(DataDisk { dir, facts, watcher: DiskWatcher::Agent(agent) })
+    }
+
+    /// Records the free space that the wait for an idle disk expects.
+    fn record_free_space(&self, stop: &AtomicBool) -> anyhow::Result<()> {
+        match &self.watcher {
+            DiskWatcher::Local(monitor) => {
+                *monitor.lock().expect("waiting does not panic") =
+                    DiskIdleMonitor::new(&self.dir, 0, Duration::ZERO);
+                Ok(())
+            }
+            DiskWatcher::Agent(agent) => agent.call(AgentRequest::WatchDisk { dir: self.dir.clone() }, stop),
+        }
     }
 }
 
 impl Deployment {
-    /// Prepares to run brokers on this machine, with their data in `data`.
+    /// Prepares to run brokers on this machine. `data` is a comma-separated list with a directory on each data disk.
+    ///
+    /// # Errors
+    /// If a directory cannot be created.
     pub fn local(data: &Path) -> anyhow::Result<Deployment> {
-        let dir = std::path::absolute(data)?;
-        ensure!(dir.to_str().is_some(), UsageError::new(format!("the path {} is not UTF-8", dir.display())));
-        let disk = DataDisk::open(AgentConnection::local()?, dir, &AtomicBool::new(false))?;
-        Ok(Deployment { ssh: None, disks: vec![disk] })
+        let mut disks = Vec::new();
+        for dir in default_dirs::split(data) {
+            ensure!(
+                dir.to_str().is_some(),
+                UsageError::new(format!("the path {} is not UTF-8", dir.display()))
+            );
+            remove_abandoned(&scratch_parent(dir));
+            let facts = probes::inspect(dir)?;
+
+            let watcher = DiskWatcher::Local(Mutex::new(DiskIdleMonitor::new(dir, 0, Duration::ZERO)));
+            disks.push(DataDisk { dir: dir.to_path_buf(), facts, watcher });
+        }
+        Ok(Deployment { ssh: None, disks })
     }
 
     /// Checks all hosts, and copies this binary and `packages` to those that lack them.
@@ -109,7 +147,9 @@ impl Deployment {
     pub fn check(&self, package: &BrokerPackage, nodes: usize, settings: &[String]) -> anyhow::Result<()> {
         let definition = &package.definition;
         definition.check(nodes, !settings.is_empty(), self.ssh.is_some())?;
-        ClusterSpec::check_settings(settings)?;
+        if !definition.is_attached {
+            ClusterSpec::check_settings(settings)?;
+        }
         ensure!(nodes > 0, UsageError::new("a cluster needs at least one broker"));
         if let Some(hosts) = self.broker_count() {
             ensure!(
@@ -153,23 +193,78 @@ impl Deployment {
         stop: &AtomicBool,
     ) -> anyhow::Result<RunningCluster> {
         self.check(package, spec.nodes, &spec.settings)?;
-        let placements = match &self.ssh {
-            None => self.local_placements(package, spec)?,
-            Some((options, hosts)) => self.ssh_placements(package, spec, options, hosts),
+        let started = match &self.ssh {
+            None => self.start_here(package, spec, stop),
+            Some((options, hosts)) => {
+                let placements = self.ssh_placements(package, spec, options, hosts);
+                let connect = |index: usize| {
+                    let host = &hosts.brokers[index];
+                    AgentConnection::over_ssh(options, &host.destination, &host.binary).map(Some)
+                };
+                RunningCluster::start(
+                    &package.definition,
+                    spec,
+                    placements,
+                    LocalData::default(),
+                    connect,
+                    stop,
+                )
+            }
         };
-        let connect = |index: usize| {
-            let Some((options, hosts)) = &self.ssh else { return AgentConnection::local() };
-            AgentConnection::over_ssh(
-                options,
-                &hosts.brokers[index].destination,
-                &hosts.brokers[index].binary,
-            )
-        };
-        let cluster = RunningCluster::start(&package.definition, spec, placements, connect, stop)
-            .with_context(|| format!("cannot start {}", package.definition.title))?;
+        let cluster = started.with_context(|| format!("cannot start {}", package.definition.title))?;
+
         // Files that a broker preallocates at startup stay when its topics are deleted.
-        self.call_all::<()>(|disk| AgentRequest::WatchDisk { dir: disk.dir.clone() }, stop)?;
+        self.disks.iter().try_for_each(|disk| disk.record_free_space(stop))?;
         Ok(cluster)
+    }
+
+    fn start_here(
+        &self,
+        package: &BrokerPackage,
+        spec: &ClusterSpec,
+        stop: &AtomicBool,
+    ) -> anyhow::Result<RunningCluster> {
+        let mut definition = package.definition.clone();
+        if definition.start.admin {
+            self.allow_volatile_container(&mut definition);
+        }
+
+        // An attached broker keeps the user's directory, whose path may have a comma that would split `log.dirs`.
+        let resolve = |disk: &DataDisk| match definition.is_attached {
+            true => Ok(disk.dir.clone()),
+            false => std::path::absolute(&disk.dir),
+        };
+        let disks = self.disks.iter().map(resolve).collect::<Result<_, _>>()?;
+        let mut data = LocalData::new(disks, spec.kept_name.clone());
+
+        let mut spec = spec.clone();
+        if spec.has_bucket {
+            spec.settings.push(format!("tiering.url={}", data.create_bucket()?));
+        }
+
+        let placements = self.local_placements(package, &spec, &mut data)?;
+        RunningCluster::start(&definition, &spec, placements, data, |_| Ok(None), stop)
+    }
+
+    /// Lets Ringlog start in a container whose engine discards flushes, as `podman run --rm` does.
+    fn allow_volatile_container(&self, definition: &mut BrokerDefinition) {
+        static WARNING: Once = Once::new();
+
+        let is_volatile = |disk: &&DataDisk| {
+            let mut options = disk.facts.machine.mount_options.split(',');
+            options.any(|option| matches!(option, "volatile" | "fsync=volatile"))
+        };
+        let Some(disk) = self.disks.iter().find(is_volatile) else { return };
+
+        // This is `disk.allow_volatile`, in the only form that a release without the setting ignores.
+        definition.start.env.insert("KAFKA_DISK_ALLOW__VOLATILE".to_owned(), "true".to_owned());
+        WARNING.call_once(|| {
+            eprintln!(
+                "warning the container discards flushes in {}, so the results are not those of durable topics; use a \
+                 volume with --data",
+                disk.dir.display()
+            );
+        });
     }
 
     /// Waits up to `max` until deleted data has freed its space and the disks are idle. Returns the worst result.
@@ -179,38 +274,51 @@ impl Deployment {
         max: Duration,
         stop: &AtomicBool,
     ) -> anyhow::Result<DiskIdleWait> {
-        let waits = self.call_all(|_| AgentRequest::AwaitIdleDisk { dirty_max, max }, stop)?;
-        waits.into_iter().reduce(DiskIdleWait::worst).context("there are no broker hosts")
-    }
+        // The hosts wait concurrently.
+        for disk in &self.disks {
+            if let DiskWatcher::Agent(agent) = &disk.watcher {
+                agent.send(AgentRequest::AwaitIdleDisk { dirty_max, max });
+            }
+        }
 
-    fn call_all<T: DeserializeOwned>(
-        &self,
-        request: impl Fn(&DataDisk) -> AgentRequest,
-        stop: &AtomicBool,
-    ) -> anyhow::Result<Vec<T>> {
-        self.disks.iter().for_each(|disk| disk.agent.send(request(disk)));
-        self.disks.iter().map(|disk| disk.agent.response(stop)).collect()
+        let mut waits = Vec::new();
+        for disk in &self.disks {
+            waits.push(match &disk.watcher {
+                DiskWatcher::Local(monitor) => {
+                    monitor.lock().expect("waiting does not panic").await_idle(dirty_max, max)
+                }
+                DiskWatcher::Agent(agent) => agent.response(stop)?,
+            });
+        }
+        waits.into_iter().reduce(DiskIdleWait::worst).context("there are no broker hosts")
     }
 
     fn local_placements(
         &self,
         package: &BrokerPackage,
         spec: &ClusterSpec,
+        data: &mut LocalData,
     ) -> anyhow::Result<Vec<BrokerPlacement>> {
-        let (disk, per_broker) = (&self.disks[0], usize::from(PORTS_PER_BROKER));
+        let disk = &self.disks[0];
+        let per_broker = usize::from(PORTS_PER_BROKER);
         let ports = free_ports(spec.nodes * per_broker).context("cannot find free ports")?;
         let cores = spec.cores.as_ref().map(|list| CpuTopology::read().divide(list, spec.nodes));
-        let placement = |(index, ports): (usize, &[u16])| BrokerPlacement {
-            destination: None,
-            address: LOOPBACK.to_owned(),
-            ports: ports.to_vec(),
-            cores: cores.as_ref().map(|lists| lists[index].clone()),
-            host_cpus: disk.facts.cpus / spec.nodes,
-            memory_bytes: disk.facts.memory_bytes / spec.nodes as u64,
-            data_dir: disk.dir.clone(),
-            home: package.home.display().to_string(),
-        };
-        Ok(ports.chunks(per_broker).enumerate().map(placement).collect())
+
+        let mut placements = Vec::new();
+        for (index, ports) in ports.chunks(per_broker).enumerate() {
+            placements.push(BrokerPlacement {
+                destination: None,
+                address: LOOPBACK.to_owned(),
+                ports: ports.to_vec(),
+                cores: cores.as_ref().map(|lists| lists[index].clone()),
+                host_cpus: disk.facts.cpus / spec.nodes,
+                memory_bytes: disk.facts.memory_bytes / spec.nodes as u64,
+                scratch_parent: std::path::absolute(scratch_parent(&disk.dir))?,
+                data_dirs: data.create_for_broker(index + 1)?,
+                home: package.home.display().to_string(),
+            });
+        }
+        Ok(placements)
     }
 
     fn ssh_placements(
@@ -230,7 +338,8 @@ impl Deployment {
                 host_cpus: facts.cpus,
                 cores: spec.cores.clone(),
                 memory_bytes: facts.memory_bytes.min(facts.machine.memory_bytes / sharing as u64),
-                data_dir: dir.clone(),
+                scratch_parent: dir.clone(),
+                data_dirs: Vec::new(),
                 home: host.homes.get(&package.definition.name).cloned().unwrap_or_default(),
             }
         });
@@ -239,7 +348,7 @@ impl Deployment {
 }
 
 /// Returns `count` different TCP ports that are free on loopback.
-pub fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
+fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
     // Keep all listeners open until every port is known, so that no port is chosen twice.
     let held: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind((LOOPBACK, 0))).collect::<Result<_, _>>()?;

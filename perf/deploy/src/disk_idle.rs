@@ -42,8 +42,13 @@ impl DiskIdleMonitor {
         DiskIdleMonitor { dir: dir.to_path_buf(), stat, free_before: free(dir), dirty_max, max }
     }
 
-    pub(super) fn set_limits(&mut self, dirty_max: u64, max: Duration) {
-        (self.dirty_max, self.max) = (dirty_max, max);
+    /// Waits up to `max` until deleted data has freed its space and the disk is idle.
+    pub(super) fn await_idle(&mut self, dirty_max: u64, max: Duration) -> DiskIdleWait {
+        self.dirty_max = dirty_max;
+        self.max = max;
+
+        let waited = self.await_space();
+        self.wait(waited)
     }
 
     fn free(&self) -> u64 {

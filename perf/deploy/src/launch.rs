@@ -42,7 +42,7 @@ const RESERVED_SETTINGS: [&str; 11] = [
 ];
 
 /// The size and settings of a temporary cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ClusterSpec {
     /// The number of brokers.
     pub nodes: usize,
@@ -52,8 +52,14 @@ pub struct ClusterSpec {
     pub settings: Vec<String>,
     /// Adds a TLS listener, if the broker supports one.
     pub certificate: Option<Arc<Certificate>>,
-    /// The brokers' output is appended to `PREFIX.log`, or to `PREFIX-ID.log` in a cluster.
-    pub log_prefix: PathBuf,
+    /// For each broker, the file to which its output is appended.
+    pub logs: Vec<PathBuf>,
+    /// For each Ringlog broker, its `server.cores`. Empty to leave the setting alone.
+    pub server_cores: Vec<String>,
+    /// Keeps the data of local brokers, in directories whose names start with this.
+    pub kept_name: Option<String>,
+    /// Gives local Ringlog brokers a directory as the bucket for tiered storage.
+    pub has_bucket: bool,
 }
 
 impl ClusterSpec {
@@ -73,10 +79,10 @@ impl ClusterSpec {
         Ok(())
     }
 
-    pub(super) fn log_path(&self, id: usize) -> PathBuf {
-        let mut path = self.log_prefix.clone().into_os_string();
-        path.push(if self.nodes == 1 { ".log".to_owned() } else { format!("-{id}.log") });
-        path.into()
+    /// Returns the effective value of the setting `name`, if it is among the settings.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        let mut settings = self.settings.iter().filter_map(|setting| setting.split_once('='));
+        settings.rfind(|(found, _)| found.trim() == name).map(|(_, value)| value.trim())
     }
 }
 
@@ -91,7 +97,10 @@ pub(super) struct BrokerPlacement {
     /// The broker's share of its host's CPUs, which applies without `cores`.
     pub(super) host_cpus: usize,
     pub(super) memory_bytes: u64,
-    pub(super) data_dir: PathBuf,
+    /// The directory in which the scratch directory is created.
+    pub(super) scratch_parent: PathBuf,
+    /// The data directories of a local broker. On an SSH host, the data is in the scratch directory.
+    pub(super) data_dirs: Vec<PathBuf>,
     pub(super) home: String,
 }
 
@@ -128,7 +137,7 @@ pub(super) fn launches(
     let voters = (1..).zip(placements).map(|(id, broker)| format!("{id}@{}", broker.endpoint(QUORUM_PORT)));
     common.placeholders.set("voters", voters.collect::<Vec<_>>().join(","));
     let launch = |(id, broker): (usize, &BrokerPlacement)| {
-        let BrokerPlacement { address, ports, cores, data_dir, home, .. } = broker.clone();
+        let BrokerPlacement { address, ports, cores, scratch_parent, home, .. } = broker.clone();
         let mut placeholders = common.placeholders.clone();
         placeholders.set("node", id);
         placeholders.set("home", home);
@@ -141,8 +150,18 @@ pub(super) fn launches(
         for (name, port) in ["port", "port2", "port3", "port4"].into_iter().zip(&ports) {
             placeholders.set(name, port);
         }
+
+        let mut setting_arguments = common.setting_arguments.clone();
+        if let Some(cores) = spec.server_cores.get(id - 1) {
+            setting_arguments.extend(setting_words(&definition.start, &format!("server.cores={cores}")));
+        }
+
+        let data =
+            broker.data_dirs.iter().map(|dir| dir.display().to_string()).reduce(|a, b| format!("{a},{b}"));
         BrokerLaunch {
-            parent: data_dir,
+            parent: scratch_parent,
+            data,
+            setting_arguments,
             address,
             ports,
             cores,
@@ -156,7 +175,6 @@ pub(super) fn launches(
 
 /// Returns the part of the launch that is the same for all brokers.
 fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::Result<BrokerLaunch> {
-    ClusterSpec::check_settings(&spec.settings)?;
     let start = &definition.start;
     let mut launch = BrokerLaunch {
         prepare: start.prepare.clone(),
@@ -164,7 +182,9 @@ fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::R
         stop_timeout: start.stop_within.map(|time| time.0),
         command: start.command.clone(),
         env: start.env.clone(),
-        min_free_bytes: MIN_FREE_BYTES,
+        // The benchmark has its own limit for attached brokers, `--min-free`.
+        min_free_bytes: if definition.is_attached { 0 } else { MIN_FREE_BYTES },
+        is_attached: definition.is_attached,
         ..BrokerLaunch::default()
     };
     for (name, source) in &start.files {
@@ -181,6 +201,7 @@ fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::R
             Some(fs::read_to_string(certificate.path()).context("cannot read the certificate")?);
         launch.command.extend_from_slice(&start.tls);
     }
+
     add_settings(&mut launch, start, &spec.settings)?;
     launch.placeholders.set("here", definition.here.display());
     launch.placeholders.set("secret", uuid::Uuid::new_v4());
@@ -199,13 +220,15 @@ fn add_settings(launch: &mut BrokerLaunch, start: &StartSpec, settings: &[String
             text.extend(["\n", &escape_property(name.trim()), "=", &escape_property(value), "\n"]);
         } else {
             let (setting, variable) = secrets::setting_from_environment(name, index);
-            launch
-                .setting_arguments
-                .extend(start.setting.iter().map(|word| word.replace("{setting}", &setting)));
+            launch.setting_arguments.extend(setting_words(start, &setting));
             launch.setting_env.insert(variable, value.to_owned());
         }
     }
     Ok(())
+}
+
+fn setting_words(start: &StartSpec, setting: &str) -> Vec<String> {
+    start.setting.iter().map(|word| word.replace("{setting}", setting)).collect()
 }
 
 /// Escapes text for a Java properties file, which Kafka reads as Latin-1. Braces are escaped too, so that the agent does
@@ -231,7 +254,7 @@ mod tests {
     }
 
     fn spec(nodes: usize, settings: Vec<String>) -> ClusterSpec {
-        ClusterSpec { nodes, cores: None, settings, certificate: None, log_prefix: PathBuf::new() }
+        ClusterSpec { nodes, settings, ..ClusterSpec::default() }
     }
 
     #[test]
@@ -298,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_cannot_move_the_data_directory() {
+    fn settings_cannot_move_the_scratch_parentectory() {
         for (setting, valid) in [("num.io.threads=32", true), ("log.dirs=/srv", false), ("threads", false)] {
             assert_eq!(ClusterSpec::check_settings(&[setting.to_owned()]).is_ok(), valid, "{setting}");
         }

@@ -70,6 +70,10 @@ pub(super) struct HostFacts {
 pub(super) struct BrokerLaunch {
     /// The directory in which the scratch directory is created.
     pub(super) parent: PathBuf,
+    /// The value of `{data}`, if the coordinator has created the data directories.
+    pub(super) data: Option<String>,
+    /// As in `BrokerDefinition`.
+    pub(super) is_attached: bool,
     pub(super) address: String,
     pub(super) ports: Vec<u16>,
     pub(super) cores: Option<String>,

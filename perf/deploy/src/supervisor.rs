@@ -5,19 +5,20 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
-use rustix::thread::{CpuSet, sched_setaffinity};
+use rustix::process::{Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getrlimit, setrlimit, waitid};
 use text::exit::PreconditionError;
 use text::units;
 
 use super::process_group::ProcessGroup;
 use super::protocol::{BrokerLaunch, StartedBroker};
-use super::{disk_idle, probes};
-use crate::process::{SupervisedProcess, end_within};
+use super::{affinity, disk_idle, probes};
+use crate::process::{SupervisedProcess, end_within, signal};
 use crate::scratch::{ScratchDir, remove_abandoned};
 
 const SUBDIRECTORIES: [&str; 2] = ["run", "data"];
@@ -34,21 +35,25 @@ pub(super) struct SupervisedBroker {
     pending: VecDeque<Vec<String>>,
     /// The running command.
     current: Option<SupervisedProcess>,
-    group: ProcessGroup,
+    /// `None` for an attached broker, which stops by itself when this process dies.
+    group: Option<ProcessGroup>,
+    was_killed: bool,
     // Declared before `scratch`, because NFS cannot delete a directory that holds an open file.
-    log: File,
+    output: File,
+    /// Reads `output` if it is in the scratch directory.
+    output_reader: Option<File>,
     scratch: ScratchDir,
 }
 
 impl SupervisedBroker {
-    /// Writes the broker's files. [`SupervisedBroker::poll`] starts its commands, which inherit the CPU affinity and the
-    /// open-file limit that this function gives the calling thread.
-    pub(super) fn new(mut launch: BrokerLaunch) -> anyhow::Result<SupervisedBroker> {
+    /// Writes the broker's files. [`SupervisedBroker::poll`] starts its commands. Their output goes to `log`, or without
+    /// one to [`SupervisedBroker::new_output`].
+    pub(super) fn new(mut launch: BrokerLaunch, log: Option<File>) -> anyhow::Result<SupervisedBroker> {
         // If another broker had taken a port since the hosts were checked, it would receive the load.
         let bind = probes::require_bind_address(&launch.address)?;
         launch.ports.iter().try_for_each(|port| probes::listen(bind, *port).map(drop))?;
         launch.placeholders.set("bind", if bind.is_ipv6() { format!("[{bind}]") } else { bind.to_string() });
-        launch.cores.as_deref().map_or(Ok(()), pin)?;
+
         let maximum = getrlimit(Resource::Nofile).maximum;
         // If this fails, the broker runs with the login's limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
@@ -57,13 +62,32 @@ impl SupervisedBroker {
         remove_abandoned(&launch.parent);
         let scratch = ScratchDir::new(&launch.parent, "broker")
             .with_context(|| format!("cannot create a directory in {}", launch.parent.display()))?;
-        let log = write_files(&mut launch, scratch.path())
+        write_files(&mut launch, scratch.path())
             .with_context(|| format!("cannot write the broker's files to {}", scratch.path().display()))?;
+
+        let own_log = scratch.path().join(LOG_FILE);
+        let (output, output_reader) = match log {
+            Some(log) => (log, None),
+            None => {
+                (File::options().append(true).create_new(true).open(&own_log)?, Some(File::open(&own_log)?))
+            }
+        };
+
         let values = &launch.placeholders;
         let broker = [values.fill_all(&launch.command), launch.setting_arguments.clone()].concat();
         let pending = launch.prepare.iter().map(|step| values.fill_all(step)).chain([broker]).collect();
-        let group = ProcessGroup::new().context("cannot run /bin/sh")?;
-        Ok(SupervisedBroker { launch, pending, current: None, group, log, scratch })
+        let group =
+            (!launch.is_attached).then(ProcessGroup::new).transpose().context("cannot run /bin/sh")?;
+        Ok(SupervisedBroker {
+            launch,
+            pending,
+            current: None,
+            group,
+            was_killed: false,
+            output,
+            output_reader,
+            scratch,
+        })
     }
 
     /// Starts the next command if the previous one has finished. Returns the broker when it has just been started.
@@ -95,7 +119,6 @@ impl SupervisedBroker {
 
     fn spawn(&self, line: &[String]) -> anyhow::Result<SupervisedProcess> {
         let [program, arguments @ ..] = line else { bail!("the broker definition has an empty command") };
-        let log = File::options().append(true).open(self.scratch.path().join(LOG_FILE))?;
         let mut command = Command::new(program);
         if self.launch.ignores_login_settings {
             for (name, _) in std::env::vars_os().filter(|(name, _)| is_broker_setting(name)) {
@@ -105,29 +128,83 @@ impl SupervisedBroker {
         command
             .args(arguments)
             .envs(self.launch.env.iter().map(|(name, value)| (name, self.launch.placeholders.fill(value))))
-            .envs(&self.launch.setting_env)
-            .current_dir(self.scratch.path().join("run"))
-            .stdin(Stdio::null());
-        SupervisedProcess::spawn(self.group.enrol(&mut command), log)
-            .with_context(|| format!("cannot run {program}"))
+            .envs(&self.launch.setting_env);
+
+        match &self.group {
+            Some(group) => {
+                group.enrol(command.current_dir(self.scratch.path().join("run")).stdin(Stdio::null()))
+            }
+            // However this process ends, the pipe closes and the broker then stops. In its own process group, the
+            // broker survives Ctrl-C until the load has finished its report.
+            None => command.stdin(Stdio::piped()).process_group(0),
+        };
+
+        affinity::on_cpus(self.launch.cores.as_deref(), || {
+            SupervisedProcess::spawn(&mut command, self.output.try_clone()?)
+                .with_context(|| format!("cannot run {program}"))
+        })
     }
 
     /// Returns the output since the previous call, if there is any.
     pub(super) fn new_output(&mut self) -> Option<String> {
         let mut bytes = Vec::new();
-        (&self.log).take(LOG_CHUNK_BYTES).read_to_end(&mut bytes).ok()?;
+        self.output_reader.as_ref()?.take(LOG_CHUNK_BYTES).read_to_end(&mut bytes).ok()?;
         (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Whether the process has exited. It is not reaped, so its CPU time can still be read.
+    pub(super) fn has_exited(&self) -> bool {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let is_running = |child| matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(None));
+        self.current.as_ref().is_some_and(|process| !is_running(&process.child))
+    }
+
+    /// Returns the exit code of a process that has exited by itself.
+    pub(super) fn exit_code(&mut self) -> Option<u8> {
+        let status = self.current.as_mut()?.child.try_wait().ok()??;
+        u8::try_from(status.code()?).ok()
+    }
+
+    /// Kills the broker with SIGKILL, to simulate a crash.
+    pub(super) fn kill(&mut self) {
+        self.was_killed = true;
+        self.send(Signal::KILL);
+    }
+
+    /// Starts a graceful shutdown.
+    pub(super) fn terminate(&self) {
+        self.send(Signal::TERM);
+    }
+
+    fn send(&self, to_send: Signal) {
+        // The ID of a process that was reaped may belong to another one.
+        if let Some(process) = self.current.as_ref().filter(|_| !self.has_exited()) {
+            signal(&process.child, to_send);
+        }
+    }
+
+    /// Waits for the broker to exit after [`SupervisedBroker::terminate`], and fails unless it did so cleanly.
+    pub(super) fn await_exit(&mut self, timeout: Duration) -> anyhow::Result<()> {
+        let Some(process) = &mut self.current else { return Ok(()) };
+        match end_within(&mut process.child, timeout)? {
+            Some(status) if status.success() || self.was_killed => Ok(()),
+            Some(status) => bail!("the broker exited with {status}"),
+            None => bail!("the broker did not stop within {timeout:?} and was killed"),
+        }
     }
 }
 
 impl Drop for SupervisedBroker {
     fn drop(&mut self) {
-        if let Some((process, timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
-            self.group.signal(Signal::TERM);
-            let _ = end_within(&mut process.child, timeout);
+        if let Some(group) = &self.group {
+            if let Some((process, timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
+                group.signal(Signal::TERM);
+                let _ = end_within(&mut process.child, timeout);
+            }
+            group.signal(Signal::KILL);
         }
-        self.group.signal(Signal::KILL);
-        // This kills a broker that has left the group.
+
+        // This kills a broker that is not in the group.
         self.current = None;
         // Delete the data before the scratch marker, so that the next deployment finishes an interrupted cleanup.
         for name in SUBDIRECTORIES {
@@ -142,14 +219,17 @@ fn is_broker_setting(variable: &OsStr) -> bool {
     name.starts_with("RINGLOG_") || name.starts_with("KAFKA_") || name == "CLUSTER_ID"
 }
 
-/// Fills the scratch directory and sets the remaining placeholders. Returns the empty log.
-fn write_files(launch: &mut BrokerLaunch, scratch: &Path) -> std::io::Result<File> {
+/// Fills the scratch directory and sets the remaining placeholders.
+fn write_files(launch: &mut BrokerLaunch, scratch: &Path) -> std::io::Result<()> {
     let (values, run) = (&mut launch.placeholders, scratch.join("run"));
     values.set("ringlog", std::env::current_exe()?.display());
     values.set("cores", launch.cores.clone().unwrap_or_else(load::cpus::all_cpus));
     for name in SUBDIRECTORIES {
         DirBuilder::new().mode(0o700).create(scratch.join(name))?;
         values.set(name, scratch.join(name).display());
+    }
+    if let Some(data) = &launch.data {
+        values.set("data", data);
     }
     if let Some(pem) = &launch.keystore {
         let path = run.join("keystore.pem");
@@ -159,21 +239,11 @@ fn write_files(launch: &mut BrokerLaunch, scratch: &Path) -> std::io::Result<Fil
     for (name, template) in &launch.files {
         fs::write(run.join(name), values.fill(template))?;
     }
-    File::create_new(scratch.join(LOG_FILE))
-}
-
-fn pin(cores: &str) -> anyhow::Result<()> {
-    let mut set = CpuSet::new();
-    let cpus = load::cpus::listed(cores).into_iter().map(|cpu| cpu as usize);
-    cpus.filter(|cpu| *cpu < CpuSet::MAX_CPU).for_each(|cpu| set.set(cpu));
-    sched_setaffinity(None, &set)
-        .with_context(|| format!("cannot pin the broker to CPUs {cores}; check --broker-cores"))
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn shell(script: &str) -> Vec<String> {
@@ -184,7 +254,7 @@ mod tests {
     fn failure(launch: BrokerLaunch) -> [String; 2] {
         let dir = tempfile::tempdir().unwrap();
         let launch = BrokerLaunch { parent: dir.path().into(), address: "127.0.0.1".into(), ..launch };
-        let mut broker = SupervisedBroker::new(launch).unwrap();
+        let mut broker = SupervisedBroker::new(launch, None).unwrap();
         let error = loop {
             match broker.poll() {
                 Ok(_) => std::thread::sleep(Duration::from_millis(5)),
@@ -240,7 +310,7 @@ mod tests {
             stop_timeout: Some(Duration::from_secs(60)),
             ..BrokerLaunch::default()
         };
-        let mut broker = SupervisedBroker::new(launch).unwrap();
+        let mut broker = SupervisedBroker::new(launch, None).unwrap();
         while broker.new_output().is_none() {
             broker.poll().unwrap();
             std::thread::sleep(Duration::from_millis(5));
@@ -260,6 +330,6 @@ mod tests {
             ports,
             ..BrokerLaunch::default()
         };
-        assert!(SupervisedBroker::new(launch).unwrap_err().is::<PreconditionError>());
+        assert!(SupervisedBroker::new(launch, None).unwrap_err().is::<PreconditionError>());
     }
 }

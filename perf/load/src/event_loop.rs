@@ -313,7 +313,10 @@ impl<'a> EventLoop<'a> {
             if self.tally.records_moved() != moved || self.tally.produce_throttle.is_throttled(now) {
                 (moved, moved_ns) = (self.tally.records_moved(), now);
             }
-            if Duration::from_nanos(now - moved_ns) > QUIET_MAX
+            // A load that was told to stop does not wait for its cluster to come back.
+            let is_abandoned = self.stopped() && self.unreachable.len() >= self.run.leaders.nodes();
+            if is_abandoned
+                || Duration::from_nanos(now - moved_ns) > QUIET_MAX
                 || Duration::from_nanos(now - started_ns) > limit
             {
                 return Ok(false);

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use report::assess::validity;
-use report::broker::remote::{RemoteBroker, RemoteCluster};
+use report::broker::observed::ObservedBroker;
 use report::host::disk::per_s;
 use report::latency::figures::Percentiles;
 use report::latency::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
@@ -28,14 +28,17 @@ pub fn print_summary(run: &Run) {
 pub fn summary(run: &Run) -> String {
     let mut out = figures(run);
     let document = &run.document;
-    remote(&mut out, document);
+    brokers(&mut out, document);
     sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
     shares(&mut out, document);
     generator_ceiling(&mut out, &document.validity);
 
     verdict(&mut out, document);
-    let remote_notes = document.remote.iter().flat_map(RemoteCluster::all_notes);
-    remote_notes.chain(document.caveats()).for_each(|note| line(&mut out, &format!("note: {note}")));
+    document
+        .broker_notes()
+        .into_iter()
+        .chain(document.caveats())
+        .for_each(|note| line(&mut out, &format!("note: {note}")));
 
     // No command removes steal time, which most virtual machines have.
     let advice = validity::rest(document).filter(|_| !validity::is_only_steal(document));
@@ -94,10 +97,14 @@ fn line(out: &mut String, text: &str) {
     let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
 }
 
-fn remote(out: &mut String, document: &RunReport) {
-    let Some(cluster) = &document.remote else { return };
-    line(out, &format!("cluster: {}", cluster.sentence()));
-    let brokers = cluster.brokers.iter().filter_map(RemoteBroker::sentence);
+/// Describes the cluster, unless it is the single local broker that the run's header has already described.
+fn brokers(out: &mut String, document: &RunReport) {
+    if document.remote.is_none() && document.brokers.len() < 2 {
+        return;
+    }
+
+    line(out, &format!("cluster: {}", document.cluster_sentence()));
+    let brokers = document.brokers.iter().filter_map(ObservedBroker::sentence);
     brokers.take(LISTED_MAX).for_each(|sentence| line(out, &sentence));
 }
 

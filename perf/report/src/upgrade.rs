@@ -9,7 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use wire::ErrorCode;
 
-use crate::broker::remote::{RemoteBroker, RemoteCluster, TopicDurability};
+use crate::broker::observed::ObservedBroker;
+use crate::broker::remote::RemoteCluster;
+use crate::broker::stages::{BrokerStages, NodeCores};
+use crate::broker::topic::TopicDurability;
 use crate::compare::stats::{BetterDirection, Comparison};
 use crate::curve::{CapacityRange, CurveDocument, CurvePoint, LimitingFactor, SearchResult, assess};
 use crate::host::health::HostHealth;
@@ -71,7 +74,8 @@ pub fn parse<T: DeserializeOwned>(json: &[u8], complete: fn(&mut Value)) -> serd
 fn complete_run(report: &mut Value) {
     let added = json!({
         "workload_approximations": [], "partial_reasons": [], "per_broker": [], "slowest_partitions": [], "events": [],
-        "generator": {}, "hosts": [], "monitoring_notes": [], "share_of_floor": [],
+        "generator": {}, "hosts": [], "monitoring_notes": [], "share_of_floor": [], "brokers": [],
+        "topic": TopicDurability::default(),
     });
     add(report, "", added);
     add(report, "load", json!({ "rtt_ms": 0.0, "topics": 1 }));
@@ -88,7 +92,7 @@ fn complete_run(report: &mut Value) {
 
     add(report, "remote", RemoteCluster::default());
     add(report, "remote.topic", TopicDurability::default());
-    add(report, "remote.brokers", RemoteBroker::default());
+    add(report, "remote.brokers", ObservedBroker::default());
     add(report, "remote.brokers.stages", json!({ "marks": [] }));
 
     complete_broker(report);
@@ -197,6 +201,11 @@ fn visit(value: &mut Value, path: &str, edit: &mut dyn FnMut(&mut Value)) {
 
 /// Infers the typed causes and verdicts that earlier releases stored only as sentences, or not at all.
 fn with_inferred_fields(mut report: RunReport) -> RunReport {
+    if report.brokers.is_empty() {
+        report.topic = report.remote.as_ref().map_or(report.topic, |remote| remote.topic);
+        report.brokers = listed_brokers(&report);
+    }
+
     if report.validity.causes.len() != report.validity.reasons.len() {
         report.validity.causes = inferred_causes(&report);
     }
@@ -215,6 +224,53 @@ fn with_inferred_fields(mut report: RunReport) -> RunReport {
         }
     }
     report
+}
+
+/// Earlier releases had no list of brokers, but one shape each for a remote cluster, a local cluster and a local broker.
+fn listed_brokers(report: &RunReport) -> Vec<ObservedBroker> {
+    let with_stages = |mut broker: ObservedBroker, stages| {
+        broker.set_stages(stages);
+        broker
+    };
+    if let Some(remote) = &report.remote {
+        return remote
+            .brokers
+            .iter()
+            .map(|broker| with_stages(broker.clone(), broker.stages.clone()))
+            .collect();
+    }
+
+    let local = |id| {
+        let listed = report.per_broker.iter().find(|broker| broker.id == id);
+        ObservedBroker {
+            id,
+            address: listed.map(|broker| broker.address.clone()).unwrap_or_default(),
+            version: Some(report.broker.name.clone()),
+            io_backend: report.broker.io_backend.clone(),
+            ..ObservedBroker::default()
+        }
+    };
+    if report.broker.stages.is_some() {
+        let id = report.per_broker.first().map_or(1, |broker| broker.id);
+        return vec![with_stages(local(id), report.broker.stages.clone())];
+    }
+
+    let of_node = |node: &NodeCores| {
+        let stages = BrokerStages {
+            window_s: report.throughput.wall_s,
+            cores: node.cores.clone(),
+            held_us: node.held_us,
+            sent_bytes: node.sent_bytes,
+            ..BrokerStages::default()
+        };
+        ObservedBroker {
+            stages: Some(stages),
+            commit_wait_us: node.commit_wait_us,
+            acknowledge_us: node.acknowledge_us,
+            ..local(node.id)
+        }
+    };
+    report.broker.nodes.iter().map(of_node).collect()
 }
 
 /// Earlier releases wrote one sentence for each of these conditions, and one for any other cause.

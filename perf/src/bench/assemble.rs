@@ -5,6 +5,7 @@ use load::plan::Plan;
 
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
+use super::target::Target;
 use super::{BenchArgs, cluster, describe, outcome, tail};
 use crate::judge::LimitVerdict;
 use crate::report::Run;
@@ -18,10 +19,15 @@ pub(super) fn description(
     args: &BenchArgs,
     settled: &ResolvedLoad,
     machine: &MachineFingerprint,
-    broker: &BrokerFacts,
+    target: &Target,
     outcome: &Outcome,
 ) -> RunReport {
     let plan = &settled.plan;
+    let broker = &target.facts;
+    let acks = plan.acks;
+    let durability =
+        if args.broker_flushes { DurabilityMode::Flushed { acks } } else { DurabilityMode::Unknown { acks } };
+
     RunReport {
         schema_version: SCHEMA_VERSION,
         run_id: String::new(),
@@ -34,7 +40,7 @@ pub(super) fn description(
         settings: describe::settings(settled, args),
         load: load_settings(plan),
         machine: machine.clone(),
-        durability: DurabilityMode::Unknown { acks: plan.acks }.into(),
+        durability: durability.into(),
         broker: BrokerFacts {
             placement: super::placement::with_generator(&broker.placement, &plan.cpus),
             ..broker.clone()
@@ -71,7 +77,9 @@ pub(super) fn description(
         compression_ratio: None,
         share_groups: None,
         generator: Default::default(),
-        remote: None,
+        remote: target.remote.clone(),
+        topic: Default::default(),
+        brokers: Vec::new(),
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
         limited_by: None,

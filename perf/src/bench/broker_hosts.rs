@@ -1,144 +1,51 @@
-//! The temporary cluster that a benchmark starts on `--broker-hosts`.
-
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+//! Chooses the broker for `--broker-hosts`, and adapts the workload to it.
 
 use anyhow::ensure;
-use client::security::SecurityArgs;
+use deploy::BrokerDefinition;
+use text::exit::UsageError;
+use text::terminal;
 
 use super::load_options::LoadOptions;
-use super::resolve::ResolvedLoad;
-use super::target::Target;
-use super::{BenchArgs, builtin, disk};
-use crate::certificate::Certificate;
-use crate::default_dirs;
-use crate::deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment, health};
-use crate::exit::UsageError;
-use crate::report::{identity, terminal};
+use super::{BenchArgs, builtin};
 
-const RINGLOG: &str = "ringlog";
+pub(super) const RINGLOG: &str = "ringlog";
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// A broker that is installed on its hosts. Several sessions can share the hosts.
-#[derive(Clone, Debug)]
-pub(crate) struct PreparedBroker {
-    pub(crate) package: Arc<BrokerPackage>,
-    pub(crate) deployment: Arc<Deployment>,
-}
-
-/// Starts the chosen broker on the hosts, once or repeatedly.
-#[derive(Debug)]
-pub(super) struct ClusterLauncher {
-    pub(super) definition: BrokerDefinition,
+/// Returns the definition of `--broker`, and gives `workload` the defaults of such a cluster.
+pub(super) fn choose_broker(
+    args: &BenchArgs,
+    workload: &mut LoadOptions,
     tls: bool,
-    /// `None` until the first start, so that an invalid load is refused before any host is contacted.
-    installed: Option<PreparedBroker>,
-    certificate: Option<Arc<Certificate>>,
-}
+) -> anyhow::Result<BrokerDefinition> {
+    let nodes = args.ssh.broker_hosts.len();
+    let name = args.broker.as_deref().unwrap_or(RINGLOG);
+    let definition =
+        BrokerDefinition::read(&builtin::lab(None)?.join("peers"), name).map_err(UsageError::because)?;
+    ensure!(
+        args.broker_binary.is_none() || args.starts_ringlog(),
+        UsageError::new(format!("a ringlog binary cannot run as {name}; drop --broker"))
+    );
+    let definition = definition.with_binary(args.broker_binary.as_deref())?;
+    definition.check(nodes, !args.set.is_empty(), true)?;
+    ensure!(
+        !tls || !definition.start.tls.is_empty(),
+        UsageError::new(format!("the definition of {name} has no TLS listener; drop --tls"))
+    );
 
-impl ClusterLauncher {
-    /// Adapts `workload` to the cluster. Returns `None` without `--broker-hosts`.
-    pub(super) fn new(
-        args: &BenchArgs,
-        workload: &mut LoadOptions,
-    ) -> anyhow::Result<Option<ClusterLauncher>> {
-        if let Some(prepared) = &args.prepared {
-            let tls = args.knobs.tls == Some(true);
-            let certificate = tls.then(|| prepared.deployment.certificate().map(Arc::new)).transpose()?;
-            let definition = prepared.package.definition.clone();
-            return Ok(Some(ClusterLauncher {
-                definition,
-                tls,
-                installed: args.prepared.clone(),
-                certificate,
-            }));
-        }
-
-        let nodes = args.ssh.broker_hosts.len();
-        if nodes == 0 {
-            return Ok(None);
-        }
-        let name = args.broker.as_deref().unwrap_or(RINGLOG);
-        let definition =
-            BrokerDefinition::read(&builtin::lab(None)?.join("peers"), name).map_err(UsageError::because)?;
-        ensure!(
-            args.broker_binary.is_none() || args.starts_ringlog(),
-            UsageError::new(format!("a ringlog binary cannot run as {name}; drop --broker"))
-        );
-        let definition = definition.with_binary(args.broker_binary.as_deref())?;
-        definition.check(nodes, !args.set.is_empty(), true)?;
-        let tls = args.knobs.tls.or(workload.tls) == Some(true);
-        ensure!(
-            !tls || !definition.start.tls.is_empty(),
-            UsageError::new(format!("the definition of {name} has no TLS listener; drop --tls"))
-        );
-        if !args.starts_ringlog() && !workload.broker_config.is_empty() {
-            let names: Vec<String> = workload.broker_config.drain(..).map(|setting| setting.name).collect();
-            terminal::note(&format!(
-                "note    the workload's broker-config is for Ringlog and was ignored: {}; configure {name} with --set",
-                names.join(", ")
-            ));
-        }
-        if workload.nodes.take().is_some_and(|wanted| wanted != nodes) {
-            terminal::note("note    the workload's nodes key is ignored, because each host runs one broker");
-        }
-        default_replication(args, workload);
-        definition.topic.iter().for_each(|(name, value)| workload.default_topic_config(name, value));
-        Ok(Some(ClusterLauncher { definition, tls, installed: None, certificate: None }))
+    if !args.starts_ringlog() && !workload.broker_config.is_empty() {
+        let names: Vec<String> = workload.broker_config.drain(..).map(|setting| setting.name).collect();
+        terminal::note(&format!(
+            "note    the workload's broker-config is for Ringlog and was ignored: {}; configure {name} with --set",
+            names.join(", ")
+        ));
+    }
+    if workload.nodes.take().is_some_and(|wanted| wanted != nodes) {
+        terminal::note("note    the workload's nodes key is ignored, because each host runs one broker");
     }
 
-    pub(super) fn deployment(&self) -> Option<&Deployment> {
-        Some(&self.installed.as_ref()?.deployment)
-    }
-
-    /// Starts the brokers and points `args` at them, as if the user had named them with `--brokers`.
-    pub(super) fn start(
-        &mut self,
-        args: &mut BenchArgs,
-        settled: &ResolvedLoad,
-        out: &Path,
-        stop: &AtomicBool,
-    ) -> anyhow::Result<Target> {
-        let nodes = args.ssh.broker_hosts.len().max(settled.nodes);
-        let PreparedBroker { package, deployment } = match &mut self.installed {
-            Some(installed) => installed,
-            empty => {
-                let cache = default_dirs::split(&args.data)[0].join("peers");
-                let package = BrokerPackage::fetch(self.definition.clone(), &cache)?;
-                let bytes = disk::cluster_bytes(args, &settled.plan) / nodes as u64;
-                let deployment = Deployment::over_ssh(&args.ssh.options(), &[&package], bytes, stop)?;
-                deployment.check_space(&package, &args.set, bytes, bytes)?;
-                self.certificate = self.tls.then(|| deployment.certificate().map(Arc::new)).transpose()?;
-                empty.insert(PreparedBroker { package: Arc::new(package), deployment: Arc::new(deployment) })
-            }
-        };
-        let name = match self.definition.name.as_str() {
-            RINGLOG => format!("{RINGLOG} {}", identity::build()),
-            _ => format!("{} {}", self.definition.title, self.definition.version),
-        };
-        terminal::note(&format!("start   {name}"));
-        let spec = ClusterSpec {
-            nodes,
-            cores: args.broker_cores.clone(),
-            settings: args.set.clone(),
-            certificate: self.certificate.clone(),
-            log_prefix: out.join("broker"),
-        };
-        let cluster = deployment.start(package, &spec, stop)?;
-        args.brokers.clone_from(if self.tls { &cluster.tls_addresses } else { &cluster.addresses });
-        let properties = self.certificate.iter().map(|certificate| certificate.trust()).collect();
-        args.security = SecurityArgs { command_config: None, properties };
-        args.monitor_hosts = cluster.monitored_hosts();
-        args.worker_binary = deployment.worker_binary();
-        let admin: Result<_, String> = cluster.admin_overrides().iter().map(|value| value.parse()).collect();
-        args.remote.broker_admin = admin.map_err(anyhow::Error::msg)?;
-
-        let hosts = deployment.machines();
-        let host_warnings =
-            health::warnings_of(hosts.iter().map(|(host, _, health)| (host.as_str(), health)));
-        Ok(Target::Temporary { name, cluster: Box::new(cluster), host_warnings })
-    }
+    default_replication(args, workload);
+    definition.topic.iter().for_each(|(name, value)| workload.default_topic_config(name, value));
+    Ok(definition)
 }
 
 /// Applies the usual production settings where the user chose none: three replicas, two of them in sync.

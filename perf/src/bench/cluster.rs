@@ -1,4 +1,4 @@
-//! Configures a local cluster (`--nodes`) and kills one of its brokers (`--kill-one`).
+//! Checks the options of a local cluster (`--nodes`), and kills one of its brokers (`--kill-one`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
             "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
              fault tolerance",
         ),
-        () if nodes > 1 && !args.brokers.is_empty() && args.prepared.is_none() => {
+        () if nodes > 1 && !args.brokers.is_empty() => {
             refuse("--nodes starts local brokers and --brokers selects running ones; use only one of them")
         }
         () if plan.existing_topic && args.brokers.is_empty() => {
@@ -110,31 +110,6 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
     }
 }
 
-/// Returns each broker's cluster settings as `NAME=VALUE`. A single broker needs none. The chosen ports are free now,
-/// but are not reserved.
-///
-/// # Errors
-/// If no port is free.
-pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
-    if nodes == 1 {
-        return Ok(vec![Vec::new()]);
-    }
-    let ports = crate::deploy::free_ports(nodes).context("cannot find free inter-broker ports")?;
-    let places: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let voters: Vec<String> = (1..).zip(&places).map(|(id, at)| format!("{id}@{at}")).collect();
-    let voters = voters.join(",");
-    // Brokers with authentication or ACLs need the inter-broker secret even on loopback.
-    let secret = format!("interbroker.secret={}", uuid::Uuid::new_v4());
-    let of = |(id, at): (usize, &String)| {
-        OURS.into_iter()
-            .zip([&id.to_string(), at, &voters])
-            .map(|(name, value)| format!("{name}={value}"))
-            .chain([secret.clone()])
-            .collect()
-    };
-    Ok((1..).zip(&places).map(of).collect())
-}
-
 /// Returns the cluster section of the report, or `None` for a single broker.
 pub(super) fn facts(settled: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
     let generator = &settled.plan.cpus;
@@ -157,7 +132,7 @@ pub(super) struct Killer<'a> {
 
 impl Killer<'_> {
     /// Kills a broker if the measurement has reached its midpoint and no kill has been attempted yet.
-    pub(super) fn look(&mut self, progress: &Progress, target: &mut Target) {
+    pub(super) fn look(&mut self, progress: &Progress, target: &Target) {
         let due = progress.phase == Phase::Measure && progress.elapsed * 2 >= progress.length;
         if due && self.done.is_none() {
             let killed = self.kill(target, progress.elapsed);
@@ -167,11 +142,11 @@ impl Killer<'_> {
         }
     }
 
-    fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<KilledBroker> {
+    fn kill(&self, target: &Target, elapsed: Duration) -> anyhow::Result<KilledBroker> {
         let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
         let view = await_leaders(&mut client, self.plan)?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
-        target.kill(node)?;
+        target.running.as_ref().context("only local brokers can be killed")?.kill(node)?;
         Ok(KilledBroker { node, led, after_s: elapsed.as_secs_f64() })
     }
 }
@@ -217,21 +192,6 @@ mod tests {
             assert!(said(load, args).contains(words), "{load}: {}", said(load, args));
         }
         assert_eq!(said("", &theirs), "");
-    }
-
-    #[test]
-    fn cluster_brokers_list_all_voters_and_a_single_broker_gets_no_settings() {
-        assert_eq!(settings(1).expect("no ports"), [[""; 0]]);
-        let all = settings(3).expect("free ports");
-        let value = |node: usize, at: usize| all[node][at].split_once('=').expect("a setting").1;
-        let voters: Vec<String> = (0..3).map(|node| format!("{}@{}", node + 1, value(node, 1))).collect();
-        for (node, sets) in all.iter().enumerate() {
-            assert_eq!((value(node, 0), value(node, 2)), (&*(node + 1).to_string(), &*voters.join(",")));
-            assert!(
-                sets.iter().zip(OURS).all(|(set, name)| set.starts_with(&format!("{name}="))),
-                "{sets:?}"
-            );
-        }
     }
 
     #[test]

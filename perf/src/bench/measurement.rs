@@ -7,27 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use load::interval::Interval;
 use load::{Outcome, PartialRun, Phase, Progress};
+use observe::ClusterObserver;
 
-use super::attribution::StageMonitor;
-use super::backlog::{self, BacklogSettings};
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
 use super::faults::FaultInjector;
-use super::host_monitor::HostMonitor;
 use super::live_metrics::LiveMetrics;
-use super::profile::Profiler;
+use super::profile::{Profiler, RunningProfiler};
 use super::progress::PhaseDisplay;
-use super::remote::RemoteObserver;
-use super::replica_monitor::ReplicaMonitor;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
-use super::watch::LocalObserver;
 use super::{BenchArgs, assemble, outcome};
 use crate::report::cause::{EarlyEnd, InvalidCause};
-use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
-use crate::report::json::RunReport;
+use crate::report::data::{MachineFingerprint, Profile};
 use crate::report::{Run, identity};
 
 /// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
@@ -44,7 +39,7 @@ pub(super) struct Measurement<'a> {
     pub(super) settled: &'a ResolvedLoad,
     pub(super) role: &'a Role,
     pub(super) machine: &'a MachineFingerprint,
-    pub(super) broker: &'a BrokerFacts,
+    pub(super) target: &'a Target,
     pub(super) profiler: Option<&'a Profiler>,
     pub(super) metrics: Option<&'a LiveMetrics>,
     pub(super) stop: &'a Arc<AtomicBool>,
@@ -56,11 +51,14 @@ pub(super) struct Measurement<'a> {
 }
 
 impl Measurement<'_> {
-    pub(super) fn run(self, target: &mut Target) -> anyhow::Result<(Run, Outcome)> {
+    /// Runs the load while observing the cluster, and returns the judged report.
+    pub(super) fn run(self) -> anyhow::Result<(Run, Outcome)> {
         let partial = &Mutex::new(PartialRun::new(&self.settled.plan));
-        let space = matches!(target, Target::Own { .. }).then(|| SpaceGuard::of(self.args));
+        let fills_this_disk =
+            self.target.running.as_ref().is_some_and(|running| !running.local_pids().is_empty());
+        let space = fills_this_disk.then(|| SpaceGuard::of(self.args));
         let faults = &Mutex::new(FaultInjector::new(&self.args.commands, &self.settled.plan, self.dir)?);
-        let mut observer = RunObserver::new(self, target, faults);
+        let mut observer = RunObserver::new(self, faults);
         let mut has_live_page = false;
 
         let outcome = std::thread::scope(|scope| {
@@ -72,7 +70,7 @@ impl Measurement<'_> {
                 observer.update(&progress);
                 if !has_live_page && report_interval(self.args).is_some() {
                     has_live_page = true;
-                    let title = identity::title(&self.settled.name, self.broker);
+                    let title = identity::title(&self.settled.name, &self.target.facts);
                     self.warn_if_unwritten(render::save::starting_page(self.dir, &title));
                 }
                 observer.report_if_due(partial);
@@ -119,8 +117,9 @@ impl Measurement<'_> {
             }
             let _ = updates.try_send(progress);
         };
-        let mut outcome =
-            self.role.drive(self.args, self.settled, self.stop, self.owns_topics, &mut on_progress)?;
+        let mut outcome = self.target.supervise(self.args, self.stop, |stop| {
+            self.role.drive(self.args, self.settled, stop, self.owns_topics, &mut on_progress)
+        })?;
         outcome.failure = shortage.map(Into::into).or(outcome.failure);
         Ok(outcome)
     }
@@ -152,15 +151,11 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Shows progress, samples the brokers and writes interim reports.
 struct RunObserver<'a> {
     load: Measurement<'a>,
-    target: &'a mut Target,
-    local: LocalObserver,
-    remote: RemoteObserver,
-    hosts: HostMonitor,
-    replicas: Option<ReplicaMonitor>,
-    stages: StageMonitor,
+    cluster: ClusterObserver<'a>,
+    profiler: Option<RunningProfiler>,
+    profile: Option<Profile>,
     killer: Killer<'a>,
     faults: &'a Mutex<FaultInjector>,
-    durability: Option<DurabilityMode>,
     phase: Option<Phase>,
     display: Option<PhaseDisplay>,
     /// The time of the last interim report, or the start of the measurement if there has been none.
@@ -168,24 +163,15 @@ struct RunObserver<'a> {
 }
 
 impl<'a> RunObserver<'a> {
-    fn new(
-        load: Measurement<'a>,
-        target: &'a mut Target,
-        faults: &'a Mutex<FaultInjector>,
-    ) -> RunObserver<'a> {
+    fn new(load: Measurement<'a>, faults: &'a Mutex<FaultInjector>) -> RunObserver<'a> {
         let plan = &load.settled.plan;
-        let stages = StageMonitor::start(target.admin_endpoints());
         RunObserver {
             load,
-            target,
-            local: LocalObserver::default(),
-            remote: RemoteObserver::new(load.args, plan, stages.pollers()),
-            hosts: HostMonitor::connect(&load.args.monitor_hosts, &load.args.ssh.options(), load.stop),
-            replicas: None,
-            stages,
+            cluster: ClusterObserver::start(&load.target.cluster, plan, &load.args.ssh.options(), load.stop),
+            profiler: None,
+            profile: None,
             killer: Killer { plan, done: None },
             faults,
-            durability: None,
             phase: None,
             display: None,
             reported: None,
@@ -193,16 +179,15 @@ impl<'a> RunObserver<'a> {
     }
 
     fn update(&mut self, progress: &Progress) {
+        self.cluster.update(progress);
+
         if self.phase != Some(progress.phase) {
             self.end_phase();
             self.start_phase(progress);
         }
         if self.load.settled.kill_one {
-            self.killer.look(progress, self.target);
+            self.killer.look(progress, self.load.target);
         }
-        self.load.stop.fetch_or(self.target.check(self.load.args).is_err(), Ordering::Relaxed);
-        self.local.tick(self.target);
-        self.hosts.tick();
         if let Some(display) = &mut self.display {
             display.update(progress);
         }
@@ -211,27 +196,19 @@ impl<'a> RunObserver<'a> {
     fn start_phase(&mut self, progress: &Progress) {
         if progress.phase == Phase::Measure {
             self.reported = Some(Instant::now());
-            self.remote.window_started();
-            self.hosts.window_started(progress.length);
-            if self.load.settled.replicates() || !self.load.args.brokers.is_empty() {
-                self.replicas = ReplicaMonitor::start(&self.load.settled.plan);
-            }
-            let profiler = self.load.profiler.and_then(|profiler| profiler.for_run(self.load.dir));
-            self.local.window_started(self.target, &self.load.args.data, progress.length, profiler.as_ref());
+
+            let pids = self.load.target.cluster.local_pids();
+            let profiler = self.load.profiler.filter(|_| !pids.is_empty());
+            self.profiler = profiler.and_then(|profiler| profiler.for_run(self.load.dir)?.start(&pids));
         }
-        self.stages.phase_started(progress.phase);
         self.phase = Some(progress.phase);
         self.display = Some(PhaseDisplay::start(progress));
     }
 
     fn end_phase(&mut self) {
         self.display = None;
-        if self.phase.take() == Some(Phase::Measure) {
-            self.remote.window_ended();
-            self.hosts.window_ended();
-            self.replicas.iter_mut().for_each(ReplicaMonitor::stop);
-            let settings = self.load.args.set.iter().filter_map(|set| set.split_once('='));
-            self.local.window_ended(self.target, BacklogSettings::parse(settings));
+        if let Some(profiler) = self.profiler.take() {
+            self.profile = profiler.finish();
         }
     }
 
@@ -240,14 +217,13 @@ impl<'a> RunObserver<'a> {
         if self.reported.is_none_or(|at| at.elapsed() < interval) {
             return;
         }
-        self.local.read_kernel_counters(self.target);
+
         // Unpacked histograms are large: unpack them outside the lock, and move them instead of copying them.
         let packed = lock(partial).clone();
         let mut outcome = packed.outcome();
         let intervals = std::mem::take(&mut outcome.measured.intervals);
-        let mut run = Run { intervals, ..self.report(&outcome) };
-        self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
-        self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
+        let mut run = self.report(&outcome, Some(intervals));
+
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         run.document.validity.early_end = Some(EarlyEnd::Incomplete);
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
@@ -259,16 +235,15 @@ impl<'a> RunObserver<'a> {
     }
 
     fn finish(mut self, outcome: &Outcome) -> Run {
+        self.display = None;
+        self.cluster.finish(outcome.measured.wall);
+        // Stopping the profiler is slow, so it follows the last readings.
         self.end_phase();
-        self.stages.finish();
-        self.remote.finish();
-        self.hosts.finish(outcome.measured.wall);
         let failed_commands = lock(self.faults).finish();
-        let mut run = self.report(outcome);
-        self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
-        run.document.monitoring_notes = self.monitoring_notes(&run.document);
+
+        let mut run = self.report(outcome, None);
+        self.cluster.add_gaps(&mut run.document);
         failed_commands.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
-        self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
             run.document.validity.add(InvalidCause::Other, reason);
@@ -276,27 +251,23 @@ impl<'a> RunObserver<'a> {
         assemble::judged(run, outcome, &self.load.settled.slos)
     }
 
-    /// Says what could not be observed, so that a missing warning is not mistaken for a healthy cluster.
-    fn monitoring_notes(&self, report: &RunReport) -> Vec<String> {
-        let replicas = self.replicas.as_ref().and_then(|replicas| replicas.note(report));
-        let backlog = backlog::unread_note(report, self.local.unread_backlogs);
-        replicas.into_iter().chain(backlog).chain(self.hosts.notes(report.throughput.wall_s)).collect()
-    }
-
-    fn report(&mut self, outcome: &Outcome) -> Run {
-        let Measurement { args, machine, broker, role, run_id, .. } = self.load;
+    /// Builds a report that has not been judged. `intervals` replaces those of `outcome`.
+    fn report(&mut self, outcome: &Outcome, intervals: Option<Vec<Interval>>) -> Run {
+        let Measurement { args, machine, target, role, run_id, .. } = self.load;
         let mut settled = self.load.settled.clone();
         settled.plan.pace = outcome.pace;
-        let mut base = assemble::description(args, &settled, machine, broker, outcome);
+
+        let mut base = assemble::description(args, &settled, machine, target, outcome);
         base.run_id = run_id.to_string();
-        base.durability =
-            self.durability.get_or_insert_with(|| self.target.durability(&settled.plan)).clone().into();
-        self.local.annotate(&mut base);
-        self.hosts.annotate(&mut base);
+        base.profile.clone_from(&self.profile);
+        self.cluster.add_readings(&mut base);
+
         let mut run = assemble::measured(base, &settled.plan, outcome);
+        if let Some(intervals) = intervals {
+            run.intervals = intervals;
+        }
         run.document.failover = outcome::failover(outcome, self.killer.done.flatten());
-        self.remote.annotate(&mut run.document);
-        self.hosts.add_broker_totals(&mut run.document);
+        self.cluster.add_findings(&mut run.document, &run.intervals);
         role.annotate(&mut run.document);
         lock(self.faults).annotate(&mut run.document);
 

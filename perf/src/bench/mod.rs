@@ -1,6 +1,7 @@
 //! `ringlog bench`: puts a broker under load, verifies the data and writes a report.
 //!
 //! A *local* broker is a child process of the benchmark. An *external* broker is selected with `--brokers`.
+//! Both become a [`deploy::Cluster`], which the [`observe`] crate observes. `run` shows the five steps of a run.
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -13,32 +14,20 @@
 //! | `input_notes` | Notes about input that is valid, but probably not what was meant |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
-//! | `disk_stats` | Samples the kernel's disk counters |
-//! | `target` | The broker under test: local, null, temporary or external |
-//! | `child` | Starts and stops a local broker |
-//! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
-//! | `broker_hosts` | Temporary clusters on SSH hosts |
+//! | `target` | The cluster under test, and whatever keeps it running |
+//! | `launcher` | Starts a temporary cluster, on this machine or on SSH hosts |
+//! | `cluster` | The checks of `--nodes`, and `--kill-one` |
+//! | `broker_hosts` | The broker and the default settings for `--broker-hosts` |
 //! | `faults` | The commands of `--at`, and the recovery from each |
-//! | `replica_monitor` | Polls the ISR and the high watermarks of any broker |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
 //! | `in_flight` | Distinguishes records in flight from a producer backlog |
-//! | `cpu_stats` | CPU steal time and CPU use by other processes |
 //! | `profile` | Profiles the broker with Linux `perf` |
-//! | `watch` | Samples the resource use of brokers on this machine |
-//! | `remote` | Settings and resource use of external brokers |
-//! | `host_monitor` | CPU, disk and network use of every host |
 //! | `cpu_claims` | Chooses CPUs that no other benchmark uses |
 //! | `progress`, `live_metrics` | The progress line and the Prometheus endpoint |
 //! | `measurement` | Runs one load, observes it and writes interim reports |
 //! | `assemble` | Builds final, interim and merged reports |
 //! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
 //! | `first_run` | The exit code of `ringlog` without arguments |
-//! | `stages` | Per-stage latency from the broker's admin endpoint |
-//! | `attribution` | Causes of the worst intervals, and container limits, from the same endpoint |
-//! | `backlog` | The journal backlog from the same endpoint |
-//! | `journal_fill` | Waits until new brokers have zero-filled their journals |
-//! | `io_backend` | The broker's I/O backend and its fallback warning |
-//! | `broker_events` | Times of segment rolls, checkpoints and other background work |
 //! | `outcome`, `tail` | Converts measurements into report sections |
 //! | `session` | Broker lifecycle and cleanup across one or more runs |
 //! | `slo` | Limits on report metrics (`--slo`) |
@@ -58,29 +47,21 @@
 //! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
 mod assemble;
-mod attribution;
-mod backlog;
-mod broker_events;
 mod broker_hosts;
 pub(crate) mod builtin;
-pub mod child;
 pub(crate) mod client_config;
 mod cluster;
 mod cpu_claims;
-mod cpu_stats;
 pub(crate) mod describe;
 pub mod disk;
-mod disk_stats;
 pub mod distributed;
 pub(crate) mod experiment;
 mod faults;
 mod first_run;
 pub mod floors;
-mod host_monitor;
 mod in_flight;
 mod input_notes;
-mod io_backend;
-mod journal_fill;
+mod launcher;
 pub mod limit;
 mod live_metrics;
 pub mod load_options;
@@ -94,8 +75,6 @@ mod placement;
 mod profile;
 mod progress;
 mod properties;
-pub mod remote;
-mod replica_monitor;
 mod replication;
 pub mod resolve;
 mod run;
@@ -105,12 +84,10 @@ mod session;
 mod side;
 pub mod slo;
 mod ssh_worker;
-mod stages;
 pub mod sweep;
 mod tail;
 mod target;
 pub mod topic_profile;
-mod watch;
 pub mod workload;
 mod workload_origin;
 
@@ -124,10 +101,10 @@ use crate::default_dirs;
 pub use crate::quantity;
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
-pub(crate) use broker_hosts::PreparedBroker;
 pub use describe::quoted as shell_quoted;
 pub use experiment::Variation;
 pub use faults::ScheduledCommand;
+pub(crate) use launcher::PreparedBroker;
 pub use run::{run, run_default};
 pub(crate) use run_floors::generator_ceiling;
 pub use side::BrokerSettingChecks;
@@ -333,7 +310,7 @@ pub struct BenchArgs {
     pub commands: Vec<ScheduledCommand>,
     /// Options for observing external brokers.
     #[command(flatten)]
-    pub remote: remote::RemoteArgs,
+    pub remote: deploy::RemoteArgs,
     /// The SSH hosts.
     #[command(flatten)]
     pub ssh: HostArgs,

@@ -3,11 +3,26 @@
 use std::collections::BTreeSet;
 
 use report::broker::placement::ProcessPlacement;
+use report::run::data::BrokerFacts;
 
 use crate::topology::{CpuTopology, numa_node};
 
+/// Records where the cores of the local Ringlog brokers `pids` are pinned. Their IDs count from 1.
+pub(super) fn add_brokers(facts: &mut BrokerFacts, pids: &[u32]) {
+    for (id, pid) in (1..).zip(pids) {
+        let cpus = deploy::affinity::pinned_cpus(*pid);
+        facts.cores.extend(cpus.iter().map(|cpu| *cpu as u32));
+        facts.placement.push(read(Some(id), cpus.into_iter().collect()));
+    }
+
+    if pids.len() > 1 {
+        facts.cores.sort_unstable();
+        facts.cores.dedup();
+    }
+}
+
 /// Looks up `cpus` in this machine's topology.
-pub(crate) fn read(broker: Option<u32>, cpus: BTreeSet<usize>) -> ProcessPlacement {
+fn read(broker: Option<u32>, cpus: BTreeSet<usize>) -> ProcessPlacement {
     let topology = CpuTopology::read();
     let physical_cores = cpus.iter().map(|cpu| topology.core(*cpu)).collect();
     let numa_nodes = cpus.iter().copied().filter_map(numa_node).collect();

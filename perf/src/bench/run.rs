@@ -1,12 +1,16 @@
-//! A single benchmark: resolve the options, start the broker, run the load, report and clean up.
+//! A single benchmark, in five steps: resolve, deploy, load while observing, judge and render.
+
+use std::path::Path;
 
 use anyhow::Context;
 use load::Outcome;
+use report::Run;
 
 use super::replication::SingleReplicaBaseline;
+use super::resolve::ResolvedLoad;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
-use super::{BenchArgs, faults, first_run, slo};
+use super::{BenchArgs, experiment, faults, first_run, measurement, slo};
 use crate::exit;
 use crate::exit::sentence;
 use crate::report::json::RunReport;
@@ -31,51 +35,37 @@ pub fn run_default() -> anyhow::Result<u8> {
 
 /// Runs a benchmark. `conclude` turns the report and its exit code into the final exit code.
 fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> anyhow::Result<u8> {
-    super::experiment::check_options_apply(args, &[args])?;
+    // 1. Resolve the options into a load.
+    experiment::check_options_apply(args, &[args])?;
     let mut session = BenchSession::open(args)?;
-    let settled = session.settle(&args.knobs, None)?;
-    faults::check(&args.commands, &settled.plan, &settled.slos)?;
-    let around = RunFloors::before(args, &settled.plan, &session.broker_cpus(&settled))?;
+    let load = session.settle(&args.knobs, None)?;
+    faults::check(&args.commands, &load.plan, &load.slos)?;
 
-    super::experiment::saved::move_earlier(session.out(), std::iter::empty())?;
-    session.start(&settled)?;
-    session.header(&settled);
-    let out = session.out().to_path_buf();
-    // Skip the single-replica baseline if `--at` injects faults, because their effect would be reported as a cost of
-    // replication.
-    let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs).filter(|_| args.commands.is_empty());
-    turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
-    let slos = settled.slos.clone();
-    super::measurement::print_live_page(args, &out);
-    let measured = session.measure(&args.knobs, settled, None);
-    let measured = measured.and_then(|(mut run, outcome)| {
-        around.after(args, &mut run.document)?;
-        if let Some(turns) = &mut turns {
-            let goes_on = run.document.failover.is_none() && !run.document.partial;
-            // The report is still useful without the second baseline.
-            if goes_on && let Err(e) = turns.take(&mut session) {
-                eprintln!("ringlog: the second baseline run with one replica failed: {}", sentence(&e));
-            }
-            turns.compare(&mut run);
-        }
-        // Evaluate the SLOs again, because they may refer to metrics that were just added to the report.
-        run.document.slo = slo::judge(&slos, &run, &outcome);
-        Ok((run, outcome))
-    });
+    // 2. Deploy the brokers, after measuring the limits of the machine while it is still idle.
+    let floors = RunFloors::before(args, &load.plan, &session.broker_cpus(&load))?;
+    experiment::saved::move_earlier(session.out(), std::iter::empty())?;
+    session.start(&load)?;
+    session.header(&load);
+
+    // 3. Run the load while observing the cluster. The effect of `--at` would pass for a cost of replication.
+    let mut baseline = SingleReplicaBaseline::beside(&load, &args.knobs).filter(|_| args.commands.is_empty());
+    let measured = measure(args, &mut session, &load, floors, baseline.as_mut());
     let stopped = session.stop();
-    let (run, outcome) = measured?;
-    if args.floors.is_some() || turns.is_some() {
-        render::save::run(&run, &out)
+    let (mut run, outcome) = measured?;
+
+    // 4. Judge the run. The SLOs may refer to the floors and the baseline, which the saved report still lacks.
+    run.document.slo = slo::judge(&load.slos, &run, &outcome);
+    let mut code = conclude(&run.document, exit_code(&run.document, &outcome));
+
+    // 5. Render the results.
+    let out = session.out();
+    if args.floors.is_some() || baseline.is_some() {
+        render::save::run(&run, out)
             .with_context(|| format!("cannot write the report to {}", out.display()))?;
     }
-    let mut code = conclude(&run.document, exit_code(&run.document, &outcome));
-    if args.json {
-        println!("{}", serde_json::to_string_pretty(&run.document)?);
-    } else {
-        print_summary(&run);
-        println!("report  {}", out.join("index.html").display());
-    }
-    if let Some(dir) = turns.and_then(|turns| turns.broken) {
+    print(args, &run, out)?;
+
+    if let Some(dir) = baseline.and_then(|baseline| baseline.broken) {
         eprintln!("ringlog: the data check failed with one replica; see {dir}");
         code = exit::DATA_CHECK;
     }
@@ -85,6 +75,43 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
         stopped => stopped.context("cleanup failed after the run")?,
     }
     Ok(code)
+}
+
+/// Measures `load` between the two halves of its `baseline`, and adds the floors. A first report is saved at once.
+fn measure(
+    args: &BenchArgs,
+    session: &mut BenchSession,
+    load: &ResolvedLoad,
+    floors: RunFloors,
+    mut baseline: Option<&mut SingleReplicaBaseline>,
+) -> anyhow::Result<(Run, Outcome)> {
+    if let Some(baseline) = &mut baseline {
+        baseline.take(session)?;
+    }
+
+    measurement::print_live_page(args, session.out());
+    let (mut run, outcome) = session.measure(&args.knobs, load.clone(), None)?;
+    floors.after(args, &mut run.document)?;
+
+    if let Some(baseline) = baseline {
+        let goes_on = run.document.failover.is_none() && !run.document.partial;
+        // The report is still useful without the second half.
+        if goes_on && let Err(e) = baseline.take(session) {
+            eprintln!("ringlog: the second baseline run with one replica failed: {}", sentence(&e));
+        }
+        baseline.compare(&mut run);
+    }
+    Ok((run, outcome))
+}
+
+fn print(args: &BenchArgs, run: &Run, out: &Path) -> anyhow::Result<()> {
+    if args.json {
+        println!("{}", serde_json::to_string_pretty(&run.document)?);
+    } else {
+        print_summary(run);
+        println!("report  {}", out.join("index.html").display());
+    }
+    Ok(())
 }
 
 /// Returns the exit code of a finished run: that of its judgement, refined by what the report does not record.

@@ -21,11 +21,11 @@ use load::{Outcome, clock, provision};
 use report::broker::warm_up::is_cold_jvm;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::broker_hosts::ClusterLauncher;
 use super::cpu_claims::CpuClaims;
 use super::distributed::Role;
 use super::experiment::DIRTY_MAX;
 use super::experiment::warm_up::{self, BrokerWarmUp, WarmUpPlan};
+use super::launcher::{ClusterLauncher, LaunchContext};
 use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
@@ -33,11 +33,11 @@ use super::profile::Profiler;
 use super::quantity::{Bytes, DurationArg, RatePlan};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::{BenchArgs, client_config, cluster, describe, disk, journal_fill, workload};
+use super::{BenchArgs, client_config, cluster, describe, disk, run_floors, workload};
 use crate::certificate::Certificate;
 use crate::deploy::{BrokerDefinition, Deployment, RunningCluster};
 use crate::exit;
-use crate::report::data::{BrokerFacts, MachineFingerprint};
+use crate::report::data::MachineFingerprint;
 use crate::report::json::Rates;
 use crate::report::{Run, calendar, folder, machine, terminal};
 
@@ -56,11 +56,10 @@ pub(super) struct BenchSession {
     stop: Arc<AtomicBool>,
     target: Option<Target>,
     launcher: Option<ClusterLauncher>,
-    broker: BrokerFacts,
-    brokers: Vec<String>,
+    /// The clients' options for `--brokers`.
+    security: SecurityArgs,
+    /// The connection settings with which loads are resolved. The deployed cluster has the final ones.
     access: ConnectionConfig,
-    /// The certificate of local brokers, with `--tls`.
-    certificate: Option<Certificate>,
     /// Why a topic could not be deleted from an external broker.
     left_behind: Option<anyhow::Error>,
     profiler: Option<Profiler>,
@@ -101,7 +100,7 @@ impl BenchSession {
                 sets.iter().map(|set| redacted(set)).collect::<Vec<_>>().join(" ")
             );
         }
-        let (access, certificate) = access(&args, &file)?;
+        let (security, access) = client_security(&args, &file)?;
         let machine = machine::fingerprint(crate::default_dirs::split(&args.data)[0]);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
         let metrics = args.metrics_listen.as_deref().map(LiveMetrics::listen).transpose()?;
@@ -112,7 +111,6 @@ impl BenchSession {
             Run::claim_files(&out).map_err(exit::UsageError::because)?;
         }
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
-        let (brokers, broker) = (args.brokers.clone(), BrokerFacts::foreign(""));
         Ok(BenchSession {
             role: Role::open(&args, &out)?,
             cpus: Rc::new(CpuClaims::new()),
@@ -127,10 +125,8 @@ impl BenchSession {
             stop: crate::stop::on_signal_or_hangup()?,
             target: None,
             launcher,
-            broker,
-            brokers,
+            security,
             access,
-            certificate,
             left_behind: None,
             profiler,
         })
@@ -176,7 +172,7 @@ impl BenchSession {
                 if plan.mode.produces() { 0 } else { plan.preload_bytes.min(KEEP_BYTES_MAX / 2) };
         }
         plan.read_back &= !self.args.no_read_back;
-        plan.brokers.clone_from(&self.brokers);
+        plan.brokers.clone_from(&self.args.brokers);
         plan.access = self.access.clone();
         if let Some(file) = &settled.payload_file {
             plan.payload = payload(file)?;
@@ -236,25 +232,30 @@ impl BenchSession {
         warm_up.map(drop).context("the brokers' warm-up did not finish")
     }
 
-    /// Starts the brokers without a warm-up.
-    pub(super) fn launch(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
-        let target = if let Some(launcher) = &mut self.launcher {
-            let target = launcher.start(&mut self.args, settled, &self.out, &self.stop)?;
-            self.access = access(&self.args, &self.file)?.0;
-            target
-        } else {
-            let (cpus, certificate) = (self.broker_cpus(settled), self.certificate.as_ref());
-            Target::start(&self.args, settled, &cpus, certificate, &self.run_id, &self.out, &self.stop)?
+    /// Starts or discovers the brokers, without a warm-up.
+    pub(super) fn launch(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
+        let cpus = &self.broker_cpus(load);
+        let Self { args, run_id, out, stop, .. } = self;
+
+        let target = match &mut self.launcher {
+            Some(launcher) => launcher.start(&LaunchContext { args, load, cpus, run_id, out, stop })?,
+            None if args.null => {
+                Target::null(run_floors::null_options(&load.plan, run_floors::cores(args, &load.plan, cpus)))?
+            }
+            None => Target::existing(args, self.security.clone(), stop)?,
         };
-        self.brokers = target.addresses(&self.args);
-        self.broker = target.facts(&self.brokers.join(","));
 
-        let fill = journal_fill::wait(&target.started_admin_addresses(), &self.stop);
-        self.broker.journal_fill_wait_s = fill.map(|fill| fill.waited.as_secs_f64());
-        self.broker.journal_unfilled_bytes = fill.map(|fill| fill.unfilled_bytes);
-
+        // The workers on `--hosts` need the certificate of a temporary cluster, and the binary that came with it.
+        if let Some(binary) = self.deployment().and_then(Deployment::worker_binary) {
+            self.args.worker_binary = Some(binary);
+            self.args.security = target.cluster.security.clone();
+        }
         self.target = Some(target);
         Ok(())
+    }
+
+    fn target(&self) -> &Target {
+        self.target.as_ref().expect("the session was started")
     }
 
     /// Returns the shortest and longest warm-up after each start of the brokers.
@@ -270,7 +271,7 @@ impl BenchSession {
     pub(super) fn warm_up(&mut self, loads: &[ResolvedLoad], tolerance: f64) -> anyhow::Result<BrokerWarmUp> {
         let definition = self.definition();
         let plan = WarmUpPlan {
-            broker: &self.broker.name,
+            broker: &self.target().facts.name,
             jvm: definition.filter(|definition| definition.warm.at_least.is_some()),
             time: self.broker_warm_up(),
             tolerance,
@@ -283,10 +284,12 @@ impl BenchSession {
             self.run_unmeasured(options, format!("ringlog-warm-up-{number}"))
         })?;
 
-        self.broker.cold_jvm = definition
+        let is_cold = definition
             .is_some_and(|definition| is_cold_jvm(&definition.start.command, &steps.mb_per_s, steps.is_warm));
-        if self.broker.cold_jvm {
-            let name = &self.broker.name;
+        let facts = &mut self.target.as_mut().expect("the session was started").facts;
+        facts.cold_jvm = is_cold;
+        if is_cold {
+            let name = &facts.name;
             terminal::note(&format!("note    {name} may still be warming up; use a longer --broker-warmup"));
         }
         Ok(steps)
@@ -294,7 +297,7 @@ impl BenchSession {
 
     /// Runs a step of the warm-up on a new `topic`, and returns its throughput in MB/s.
     fn run_unmeasured(&self, mut options: LoadOptions, topic: String) -> anyhow::Result<f64> {
-        let target = self.target.as_ref().expect("the session was started");
+        let target = self.target();
         let mut bytes_max = warm_up::STEP_BYTES_MAX;
         if let Some(deployment) = self.deployment() {
             let free = deployment.await_idle_disks(DIRTY_MAX, Duration::ZERO, &self.stop)?.free_bytes;
@@ -304,14 +307,15 @@ impl BenchSession {
         options.bytes = Some(Bytes(bytes_max));
 
         let mut load = settle(&options, &LoadOptions::default(), topic);
-        load.plan.brokers.clone_from(&self.brokers);
-        load.plan.access = self.access.clone();
+        target.aim(&mut load.plan);
         load.plan.read_back = false;
         if !self.role.is_coordinator() {
             self.place_generator(&mut load);
         }
 
-        let outcome = self.role.drive(&self.args, &load, &self.stop, &AtomicBool::new(false), &mut drop);
+        let outcome = target.supervise(&self.args, &self.stop, |stop| {
+            self.role.drive(&self.args, &load, stop, &AtomicBool::new(false), &mut drop)
+        });
         target.check(&self.args)?;
         crate::stop::check_interrupt(&self.stop)?;
         target.delete_topics(&load.plan)?;
@@ -331,10 +335,7 @@ impl BenchSession {
 
     /// Returns the temporary cluster, if it is running.
     pub(super) fn running(&self) -> Option<&RunningCluster> {
-        match &self.target {
-            Some(Target::Temporary { cluster, .. }) => Some(cluster),
-            _ => None,
-        }
+        self.target.as_ref()?.running.as_ref()
     }
 
     pub(super) fn args(&self) -> &BenchArgs {
@@ -348,7 +349,7 @@ impl BenchSession {
 
     /// Describes the run on standard error.
     pub(super) fn header(&self, settled: &ResolvedLoad) {
-        describe::header(settled, &self.machine, &self.broker);
+        describe::header(settled, &self.machine, &self.target().facts);
         for note in super::input_notes::of_unused_flags(&self.args.knobs, &settled.plan) {
             terminal::note(&format!("note    {note}"));
         }
@@ -400,16 +401,16 @@ impl BenchSession {
         run_id: &str,
         dir: &Path,
     ) -> anyhow::Result<(Run, Outcome)> {
-        let target = self.target.as_mut().expect("the session was started");
-        settled.plan.brokers.clone_from(&self.brokers);
-        settled.plan.access = self.access.clone();
+        let target = self.target();
+        target.aim(&mut settled.plan);
+
         let owns_topics = AtomicBool::new(false);
         let load = Measurement {
             args,
             settled: &settled,
             role: &self.role,
             machine: &self.machine,
-            broker: &self.broker,
+            target,
             profiler: self.profiler.as_ref(),
             metrics: self.metrics.as_ref(),
             stop: &self.stop,
@@ -419,14 +420,11 @@ impl BenchSession {
         };
         // Write the report before cleaning up, because cleanup can outlast the grace period between SIGTERM and
         // SIGKILL.
-        let measured = load.run(target).and_then(|(run, outcome)| {
+        let measured = load.run().and_then(|(run, outcome)| {
             measurement::save(&self.role, &run, &outcome, dir).map(|()| (run, outcome))
         });
         target.check(&self.args)?;
-        // Add all known brokers for the topic deletion, because the bootstrap broker may have failed during the run.
-        if let Some(cluster) = measured.as_ref().ok().and_then(|(run, _)| run.document.remote.as_ref()) {
-            settled.plan.brokers.extend(cluster.brokers.iter().map(|broker| broker.address.clone()));
-        }
+
         if owns_topics.load(Ordering::Relaxed)
             && let Err(error) = target.delete_topics(&settled.plan)
         {
@@ -459,25 +457,29 @@ fn raise_open_file_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// The clients' TLS and SASL settings, and the matching certificate for local brokers.
-fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionConfig, Option<Certificate>)> {
+/// Returns the clients' TLS and SASL options, and the connection settings that result from them.
+fn client_security(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(SecurityArgs, ConnectionConfig)> {
     let tls = args.knobs.tls.or(file.tls);
-    if !args.brokers.is_empty() {
-        let mut security = args.security.clone();
+    let mut security = args.security.clone();
+    let mut stand_in = None;
+
+    if args.brokers.is_empty() {
+        if security.is_given() {
+            eprintln!(
+                "note    connection settings in --command-config and -X apply only to --brokers; use --tls for a local broker"
+            );
+        }
+
+        // A load is checked and described before its brokers have a certificate, and the machine may trust no CA.
+        stand_in = (tls == Some(true)).then(Certificate::new).transpose()?;
+        security = SecurityArgs::default();
+    } else {
         security.properties.extend(tls.map(|tls| format!("tls.enabled={tls}")));
-        return Ok((security.read().map_err(exit::UsageError::because)?.access, None));
     }
-    if args.security.is_given() {
-        eprintln!(
-            "note    connection settings in --command-config and -X apply only to --brokers; use --tls for a local broker"
-        );
-    }
-    let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
-    let properties = certificate.iter().map(Certificate::trust).collect();
-    Ok((
-        SecurityArgs { command_config: None, properties }.read().map_err(exit::UsageError::because)?.access,
-        certificate,
-    ))
+
+    security.properties.extend(stand_in.iter().map(Certificate::trust));
+    let access = security.read().map_err(exit::UsageError::because)?.access;
+    Ok((security, access))
 }
 
 fn payload(file: &Path) -> anyhow::Result<Payload> {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use report::RunReport;
 use serde::Serialize;
 
-use crate::bench::child::ResourceUsage;
 use crate::deploy::RunningCluster;
+use observe::ResourceUsage;
 
 /// How long the brokers idle before their idle memory use is read.
 pub(super) const IDLE: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
 //! Workers, consumer groups and remote brokers in the summary and on the page.
 
 use render::{page, summary};
-use report::broker::remote::RemoteBroker;
+use report::broker::observed::ObservedBroker;
 use report::run::data::{Acks, CheckVerdict, DurabilityMode, Origin, Setting};
 use report::sample::distributed;
 use report::{Run, RunReport};
@@ -86,16 +86,15 @@ fn page_escapes_markup_from_a_large_cluster() {
     let markup = "<img src=x>\u{1b}[2J".repeat(100);
     let mut run = distributed::run(7);
     let report = &mut run.document;
-    let cluster = report.remote.as_mut().expect("a cluster");
-    let broker = |id| RemoteBroker {
+    let broker = |id| ObservedBroker {
         id,
         address: markup.clone(),
         version: Some(markup.clone()),
         note: Some(format!("{id} {markup}")),
-        ..cluster.brokers[0].clone()
+        ..report.brokers[0].clone()
     };
-    cluster.brokers = (0..300).map(broker).collect();
-    cluster.cluster_id = Some(markup.clone());
+    report.brokers = (0..300).map(broker).collect();
+    report.remote.as_mut().expect("a cluster").cluster_id = Some(markup.clone());
     report.generator.workers[0].host.clone_from(&markup);
     report.per_broker[0].address.clone_from(&markup);
     report.per_broker = vec![report.per_broker[0].clone(); 300];
@@ -114,14 +113,18 @@ fn page_escapes_markup_from_a_large_cluster() {
 #[test]
 fn durability_follows_from_the_flush_settings() {
     let acks = Acks::All;
-    let mut cluster = distributed::run(7).document.remote.expect("a cluster");
-    assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
-    (cluster.topic.flush_messages, cluster.topic.flush_ms) = (Some(500), Some(0));
-    assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
-    cluster.brokers.iter_mut().for_each(|broker| broker.version = None);
-    assert_eq!(cluster.durability(acks), DurabilityMode::Relaxed { acks, flush_messages: 500, flush_ms: 0 });
-    cluster.topic.flush_messages = None;
-    assert_eq!(cluster.durability(acks), DurabilityMode::Unknown { acks });
+    let mut report = distributed::run(7).document;
+    report.load.acks = acks;
+    assert_eq!(report.observed_durability(), DurabilityMode::Flushed { acks });
+    (report.topic.flush_messages, report.topic.flush_ms) = (Some(500), Some(0));
+    assert_eq!(report.observed_durability(), DurabilityMode::Flushed { acks });
+    report.brokers.iter_mut().for_each(|broker| broker.version = None);
+    assert_eq!(
+        report.observed_durability(),
+        DurabilityMode::Relaxed { acks, flush_messages: 500, flush_ms: 0 }
+    );
+    report.topic.flush_messages = None;
+    assert_eq!(report.observed_durability(), DurabilityMode::Unknown { acks });
 }
 
 #[test]

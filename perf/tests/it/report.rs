@@ -75,17 +75,16 @@ fn page_values_match_report_json() {
         "floors.rows.0.value",
         "consumer_groups.commit_us.p99",
         "generator.threads.1.busy_share",
-        "remote.brokers.2.stages.cores.0.busy_share",
-        "remote.brokers.2.disk.written_bytes",
+        "brokers.2.stages.cores.0.busy_share",
+        "brokers.2.disk.written_bytes",
         "fetch_sessions.incremental_fetches",
         "share_of_floor.0.share",
-        "broker.stages.time_us.0.p99",
-        "broker.stages.flush_bytes.p50",
-        "broker.stages.cores.0.busy_share",
-        "broker.nodes.0.cores.0.leaders",
-        "broker.stages.sent_bytes.spliced",
-        "broker.nodes.0.sent_bytes.copied",
-        "remote.brokers.2.stages.sent_bytes.sendmsg_zc",
+        "brokers.0.stages.time_us.0.p99",
+        "brokers.0.stages.flush_bytes.p50",
+        "brokers.0.stages.cores.0.leaders",
+        "brokers.0.stages.sent_bytes.spliced",
+        "brokers.1.stages.sent_bytes.copied",
+        "brokers.2.stages.sent_bytes.sendmsg_zc",
     ] {
         assert!(keys.contains(key), "{key} is not on the page");
     }
@@ -128,7 +127,7 @@ fn the_summary_lists_the_ways_to_send_unless_everything_was_copied() {
     let mut run = SAMPLE.clone();
     assert!(!summary::summary(&run).contains("broker sends"));
 
-    let stages = run.document.broker.stages.as_mut().expect("the sample has stages");
+    let stages = run.document.brokers[0].stages.as_mut().expect("the sample has stages");
     stages.sent_bytes.as_mut().expect("the sample has sent bytes").spliced = 1 << 30;
     let text = summary::summary(&run);
     assert!(text.contains("broker sends: ") && text.contains("by SENDMSG_ZC · 1 GiB spliced"), "{text}");
@@ -448,9 +447,9 @@ fn sections_without_data_are_omitted() {
     let sections = ["Hardware limits", "Stages in the broker", "CPU per core", "Warm-up"];
     let page = written(&run).2;
     assert!(sections.iter().all(|section| page.contains(&format!("<h2>{section}</h2>"))));
-    (run.document.floors, run.document.warm_up, run.document.broker.stages) = (None, None, None);
+    (run.document.floors, run.document.warm_up) = (None, None);
     run.document.share_of_floor.clear();
-    run.document.broker.nodes.clear();
+    run.document.brokers.iter_mut().for_each(|broker| broker.stages = None);
     let page = written(&run).2;
     assert!(sections.iter().all(|section| !page.contains(&format!("<h2>{section}</h2>"))));
 }

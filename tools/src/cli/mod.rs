@@ -39,7 +39,7 @@ use commands::{
     acl, broker, clock, config, debug, exit, group, health, partition, profile, quota, serve, topic, txn,
     user,
 };
-use perf::bench::remote::probe_host;
+use observe::probe_host;
 use perf::report_command::{self as report, ReportArgs};
 use signal_hook::consts::SIGPIPE;
 

@@ -184,11 +184,15 @@ fn broker_crash_ends_the_bench_with_exit_code_4_and_a_partial_report() {
     let output = child.wait_with_output().expect("it ends");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert_eq!(std::fs::read_dir(&data).expect("perf/data").count(), 0, "the data is gone");
     if out.join("report.json").is_file() {
         let report = std::fs::read(out.join("report.json")).expect("a report");
         let report: serde_json::Value = serde_json::from_slice(&report).expect("json");
         assert_eq!(report["partial"], true);
+        // The generator alone would reconnect until its own timeout, and then blame the connection.
+        let reasons = report["validity"]["reasons"].to_string();
+        assert!(reasons.contains("the broker exited with signal: 9"), "{reasons} {stdout}");
     }
 }
 

@@ -43,6 +43,27 @@ fn cleanup_keeps_a_directory_whose_name_only_resembles_benchmark_data() {
 }
 
 #[test]
+fn a_local_broker_resolves_relative_paths_in_the_users_directory_and_its_data_can_be_kept() {
+    let dir = directory();
+    fs::write(dir.path().join("values.properties"), "partitions=2\n").unwrap();
+    let settings = "--set num.partitions=${file:values.properties:partitions} --set node.id=7";
+
+    assert_finished(&bench(dir.path(), &format!("{settings} --tls --keep-data --out run")));
+
+    let report = fs::read(dir.path().join("run/report.json")).unwrap();
+    let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
+    assert!(
+        report["brokers"][0]["id"] == 7 && report["broker"]["stages"].is_object(),
+        "{}",
+        report["brokers"]
+    );
+
+    let kept = dir.path().join("data").join(report["run_id"].as_str().unwrap());
+    assert!(fs::read_dir(kept).unwrap().count() > 0);
+    assert_eq!(fs::read_dir(dir.path().join("data")).unwrap().count(), 1, "no temporary directory remains");
+}
+
+#[test]
 fn an_interrupt_ends_the_wait_for_a_broker_and_deletes_its_data() {
     let dir = directory();
     // This broker interrupts the benchmark, and never becomes ready.

@@ -9,6 +9,7 @@ mod bench_faults;
 mod bench_groups;
 mod bench_inputs;
 mod bench_remote;
+mod bench_sections;
 mod bench_soak;
 mod bench_variants;
 mod bench_verdicts;

@@ -18,6 +18,7 @@ pub(crate) const ACYCLIC_CRATES: &[&str] = &[
     "perf/report/src/",
     "perf/render/src/",
     "perf/deploy/src/",
+    "perf/observe/src/",
 ];
 
 /// Folders whose `mod.rs` both defines items for these files and uses theirs.

@@ -144,7 +144,7 @@ fn import_cycles_are_rejected() {
 
 #[test]
 fn import_cycles_in_the_crates_of_the_benchmark_are_rejected() {
-    for folder in ["tools/text", "perf/report", "perf/render", "perf/deploy"] {
+    for folder in ["tools/text", "perf/report", "perf/render", "perf/deploy", "perf/observe"] {
         let a = format!("{folder}/src/a.rs");
         let b = format!("{folder}/src/b.rs");
         let sources = [Source::new(&a, "use crate::b::B;"), Source::new(&b, "use super::a::A;")];

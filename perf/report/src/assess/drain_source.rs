@@ -33,9 +33,9 @@ impl RunReport {
             return Some(of_disk(disk));
         }
 
-        let brokers = self.remote_brokers().count();
+        let brokers = self.brokers.len();
         let sum_of_all = |bytes: Vec<f64>| (bytes.len() >= brokers.max(1)).then(|| bytes.iter().sum::<f64>());
-        let reported = self.remote_brokers().filter_map(|broker| broker.disk.as_ref().map(of_disk));
+        let reported = self.brokers.iter().filter_map(|broker| broker.disk.as_ref().map(of_disk));
         let sampled =
             self.broker_hosts().filter(|host| host.covers(self.throughput.wall_s)).filter_map(|host| {
                 let inside = host.timeline.iter().filter(|one| overlaps(one.start_s, one.length_s));
@@ -53,7 +53,7 @@ mod tests {
 
     use super::BacklogSource::{Disk, Memory, Mixed};
     use super::*;
-    use crate::broker::remote::{RemoteBroker, RemoteCluster};
+    use crate::broker::observed::ObservedBroker;
     use crate::latency::figures::Rates;
     use crate::sample;
 
@@ -87,12 +87,11 @@ mod tests {
     #[test]
     fn the_source_is_unknown_unless_every_broker_was_monitored() {
         let mut report = report(11, 500, 500);
-        let monitored = RemoteBroker { disk: report.disk.take(), ..RemoteBroker::default() };
+        let monitored = ObservedBroker { disk: report.disk.take(), ..ObservedBroker::default() };
         assert_eq!(source(report.clone()), None);
 
-        for (second, expected) in [(monitored.clone(), Some(Disk)), (RemoteBroker::default(), None)] {
-            report.remote =
-                Some(RemoteCluster { brokers: vec![monitored.clone(), second], ..Default::default() });
+        for (second, expected) in [(monitored.clone(), Some(Disk)), (ObservedBroker::default(), None)] {
+            report.brokers = vec![monitored.clone(), second];
             assert_eq!(source(report.clone()), expected);
         }
     }

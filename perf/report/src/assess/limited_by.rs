@@ -128,11 +128,13 @@ impl RunReport {
     }
 
     fn busy_disk(&self) -> Option<String> {
-        let remote = self
-            .remote_brokers()
-            .filter_map(|broker| Some((format!("the disk of broker {}", broker.id), broker.disk.as_ref()?)));
+        // This machine has one figure for the disks of all its brokers.
+        let reported =
+            self.brokers.iter().filter(|_| self.disk.is_none()).filter_map(|broker| {
+                Some((format!("the disk of broker {}", broker.id), broker.disk.as_ref()?))
+            });
         let local = self.disk.iter().map(|disk| (format!("disk {}", disk.device), disk));
-        let devices = local.chain(remote).map(|(name, disk)| {
+        let devices = local.chain(reported).map(|(name, disk)| {
             let requests = disk.total.reads.saturating_add(disk.total.writes);
             (disk.total.busy_share, name, crate::host::disk::per_s(requests, disk.window_s))
         });
@@ -152,9 +154,9 @@ mod tests {
     };
     use super::*;
     use crate::assess::slowest_leader::WIDEN;
-    use crate::broker::remote::RemoteBroker;
+    use crate::broker::observed::ObservedBroker;
     use crate::broker::replicas::ReplicaHealth;
-    use crate::broker::stages::{BrokerStages, NodeCores};
+    use crate::broker::stages::BrokerStages;
     use crate::run::data::{Acks, Arrivals, DurabilityMode, Origin, Setting};
     use crate::sample::distributed;
     use crate::sample::sweep::SampleSystem;
@@ -173,8 +175,8 @@ mod tests {
         report
     }
 
-    fn broker(report: &mut RunReport) -> &mut RemoteBroker {
-        &mut report.remote.as_mut().unwrap().brokers[1]
+    fn broker(report: &mut RunReport) -> &mut ObservedBroker {
+        &mut report.brokers[1]
     }
 
     fn stages(report: &mut RunReport) -> &mut BrokerStages {
@@ -187,6 +189,9 @@ mod tests {
         for time in times.filter(|time| time.stage == name || time.stage == "total") {
             (time.figures.mean, time.figures.p99) = (us, Some(us));
         }
+
+        let changed = broker(report).stages.take();
+        broker(report).set_stages(changed);
     }
 
     fn slow_writes(report: &mut RunReport) {
@@ -220,7 +225,7 @@ mod tests {
         let busy_disk: Change = |report| report.hosts[1].mean.disk_busy_share = Some(1.0);
         let long_link: Change = |report| broker(report).round_trip_us = Some(9e4);
         let short_link: Change = |report| broker(report).round_trip_us = Some(200.0);
-        let kafka: Change = |report| broker(report).stages = None;
+        let kafka: Change = |report| broker(report).set_stages(None);
         let quota: Change = |report| stages(report).throttled_requests = Some(1);
         let unmeasured: Change = |report| stages(report).held_us = None;
         let check = |share: f64, changes: &[Change], part: LimitingPart, evidence: &str| {
@@ -276,12 +281,11 @@ mod tests {
     }
 
     #[test]
-    fn the_commit_wait_of_a_local_cluster_shows_whether_the_disk_is_the_limit() {
+    fn the_commit_wait_alone_shows_whether_the_disk_is_the_limit() {
         for (wait_us, part) in [(9e4, Disk), (1e3, Unknown)] {
             let mut report = slow_run(0.5);
             broker(&mut report).stages = None;
-            report.broker.nodes =
-                vec![NodeCores { id: 2, commit_wait_us: Some(wait_us), ..NodeCores::default() }];
+            broker(&mut report).commit_wait_us = Some(wait_us);
             assert_eq!(report.limited_by().part, part);
         }
     }
@@ -294,8 +298,7 @@ mod tests {
             let mut report = slow_run(0.5);
             broker(&mut report).stages = None;
             report.per_broker[1].produce.service_us.as_mut().unwrap().mean = 4e3;
-            report.broker.nodes =
-                vec![NodeCores { id: 2, commit_wait_us: Some(3e3), ..NodeCores::default() }];
+            broker(&mut report).commit_wait_us = Some(3e3);
             report.broker.runnable_share = Some(runnable);
             report.hosts[1].mean.disk_busy_share = Some(disk_busy);
 

@@ -65,19 +65,18 @@ impl RunReport {
     /// A broker that polls uses its whole CPU at any rate.
     pub fn busy_polls(&self) -> bool {
         self.settings.iter().any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
-            || self.remote_brokers().any(|broker| broker.busy_polls)
+            || self.brokers.iter().any(|broker| broker.busy_polls)
     }
 
     /// Cores share no work, so one of them can limit a broker whose other cores are idle.
     fn busy_core(&self) -> Option<String> {
-        let single = self.broker.stages.iter().map(|stages| ("the broker".to_string(), &stages.cores));
-        let local = self.broker.nodes.iter().map(|node| (node.id, &node.cores));
-        let remote =
-            self.remote_brokers().filter_map(|broker| Some((broker.id, &broker.stages.as_ref()?.cores)));
-        let numbered = local.chain(remote).map(|(id, cores)| (format!("broker {id}"), cores));
-
-        numbered.chain(single).find_map(|(name, cores)| {
-            let core = cores.iter().find(|core| core.busy_share >= BUSY_SHARE)?;
+        self.brokers.iter().find_map(|broker| {
+            let core = broker.stages.as_ref()?.cores.iter().find(|core| core.busy_share >= BUSY_SHARE)?;
+            let name = if self.brokers.len() == 1 {
+                "the broker".to_string()
+            } else {
+                format!("broker {}", broker.id)
+            };
             Some(format!("a core of {name} was {} busy", units::percent(core.busy_share)))
         })
     }
@@ -313,7 +312,7 @@ mod tests {
         let mut report = crate::sample::distributed::run(7).document;
         report.hosts[0].broker_process.as_mut().unwrap().cpus_available = 9;
         assert!(report.saturation().is_some());
-        report.remote.as_mut().unwrap().brokers[0].busy_polls = true;
+        report.brokers[0].busy_polls = true;
         assert_eq!(report.saturation(), None);
     }
 

@@ -28,12 +28,7 @@ impl RunReport {
     }
 
     fn cores_of(&self, id: i32) -> Option<&[CoreBusy]> {
-        if let Some(node) = self.broker.nodes.iter().find(|node| node.id == id) {
-            return Some(&node.cores);
-        }
-
-        let remote = self.remote_brokers().find(|broker| broker.id == id);
-        Some(&remote.map_or(&self.broker.stages, |broker| &broker.stages).as_ref()?.cores)
+        Some(&self.observed(id)?.stages.as_ref()?.cores)
     }
 }
 
@@ -60,7 +55,7 @@ mod tests {
         for (shares, spare_cpus, host_share, expected) in
             [(busy, 11, 0.3, true), (busy, 0, 0.3, false), (busy, 11, 0.97, false), (skewed, 11, 0.3, false)]
         {
-            let stages = report.remote.as_mut().unwrap().brokers[2].stages.as_mut().unwrap();
+            let stages = report.brokers[2].stages.as_mut().unwrap();
             stages.cores = shares.map(|busy_share| CoreBusy { busy_share, ..CoreBusy::default() }).into();
             report.broker.shards = vec![shards(3, 4, spare_cpus)];
             report.hosts[1].mean.cpu_share = host_share;

@@ -4,8 +4,8 @@ use text::units;
 
 use super::saturation::{BUSY_SHARE, QUEUE_US_MIN};
 use crate::RunReport;
-use crate::broker::remote::RemoteBroker;
-use crate::broker::stages::{BrokerStages, COMMIT_STAGES, NodeCores};
+use crate::broker::observed::ObservedBroker;
+use crate::broker::stages::BrokerStages;
 use crate::latency::figures::Produce;
 use crate::run::data::{Acks, DurabilityMode};
 
@@ -27,10 +27,10 @@ pub(crate) struct SlowestLeader<'a> {
     in_flight: f64,
     /// The requests that a connection may have in flight.
     depth: Option<u32>,
-    remote: Option<&'a RemoteBroker>,
+    broker: Option<&'a ObservedBroker>,
     stages: Option<&'a BrokerStages>,
-    /// Set for a broker of a local cluster, which has no `stages`.
-    node: Option<&'a NodeCores>,
+    /// The idle round trip, if a network lies between the clients and the broker.
+    round_trip_us: Option<f64>,
 }
 
 impl<'a> SlowestLeader<'a> {
@@ -40,16 +40,15 @@ impl<'a> SlowestLeader<'a> {
         let (response, service) = (load.produce.response_us?, load.produce.service_us?);
         let requests_per_s = load.throughput.records_per_s * service.count as f64 / response.count as f64;
 
-        let remote = report.remote_brokers().find(|broker| broker.id == load.id);
-        let local = report.broker.stages.as_ref().filter(|_| report.per_broker.len() == 1);
+        let broker = report.observed(load.id);
         Some(Self {
             name: format!("broker {}", load.id),
             service_us: service.mean,
             in_flight: requests_per_s * service.mean / 1e6,
             depth: report.setting("load.depth").and_then(|depth| depth.parse().ok()),
-            remote,
-            stages: remote.and_then(|broker| broker.stages.as_ref()).or(local),
-            node: report.broker.nodes.iter().find(|node| node.id == load.id),
+            broker,
+            stages: broker.and_then(|broker| broker.stages.as_ref()),
+            round_trip_us: broker.and_then(|broker| broker.round_trip_us).filter(|_| report.remote.is_some()),
         })
     }
 
@@ -67,21 +66,19 @@ impl<'a> SlowestLeader<'a> {
             return None;
         }
 
-        let Some(total_us) = self.stage_us("total") else { return self.node?.commit_wait_us };
-        let sum: f64 = COMMIT_STAGES.into_iter().filter_map(|stage| self.stage_us(stage)).sum();
-        Some(sum.min(total_us))
+        self.broker?.commit_wait_us
     }
 
     /// The mean wait for followers after the leader's own commit, if acknowledgements wait for them.
     pub(crate) fn follower_us(&self, report: &RunReport) -> Option<f64> {
         let waits_for_followers = report.replicas.is_some() && matches!(report.load.acks, Acks::All);
-        self.stage_us("acknowledge").or_else(|| self.node?.acknowledge_us).filter(|_| waits_for_followers)
+        self.broker?.acknowledge_us.filter(|_| waits_for_followers)
     }
 
     /// The time that a request lost because the broker held producers back. The broker does not read a connection
     /// while it holds one of its requests, so the others in the window wait in the socket.
     fn held_us(&self) -> Option<f64> {
-        let own_us = self.stages.and_then(|stages| stages.held_us).or_else(|| self.node?.held_us)?;
+        let own_us = self.stages?.held_us?;
         Some((own_us * f64::from(self.depth?)).min(self.service_us))
     }
 
@@ -126,9 +123,7 @@ impl<'a> SlowestLeader<'a> {
 
     /// The window of a closed loop is the limit if requests queued neither in the broker nor on the way to it.
     pub(crate) fn closed_loop_limit(&self, report: &RunReport) -> Option<String> {
-        let broker_us = self
-            .stage_us("total")
-            .or_else(|| Some(self.node?.commit_wait_us? + self.node?.acknowledge_us?))?;
+        let broker_us = self.stage_us("total")?;
         let transit_us = self.service_us - broker_us - self.idle_round_trip_us(report);
         let has_no_queue = transit_us < TRANSIT_US_MIN && report.deferred_work().is_none();
 
@@ -137,7 +132,7 @@ impl<'a> SlowestLeader<'a> {
     }
 
     fn idle_round_trip_us(&self, report: &RunReport) -> f64 {
-        report.load.rtt_ms * 1e3 + self.remote.and_then(|broker| broker.round_trip_us).unwrap_or(0.0)
+        report.load.rtt_ms * 1e3 + self.round_trip_us.unwrap_or(0.0)
     }
 
     /// The window is full behind any limit. It is the limit itself only if requests are about as fast as without load.
@@ -161,7 +156,7 @@ impl<'a> SlowestLeader<'a> {
 
     /// Detects a queue on the link: the time between the client's and the broker's timestamps grew under load.
     pub(crate) fn network_limit(&self, report: &RunReport) -> Option<String> {
-        let broker = self.remote.filter(|broker| broker.round_trip_us.is_some())?;
+        let broker = self.broker.filter(|_| self.round_trip_us.is_some())?;
         // Requests also wait in the socket of a broker that is busy, paused, holding producers back or enforcing a quota.
         let peak = report.attribution.as_ref()?.intervals.first()?;
         let read_promptly = (broker.busy_polls || broker.busiest_core()? < EXPLAINED_SHARE)

@@ -13,7 +13,7 @@ pub const COMMIT_STAGES: [&str; 3] = ["commit", "journal", "flush"];
 
 /// Stage latencies, flush sizes and CPU use per core, computed from snapshots of the broker's admin endpoint at the
 /// start and end of the measurement.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BrokerStages {
     /// Seconds between the two snapshots.
     pub window_s: f64,
@@ -36,6 +36,13 @@ pub struct BrokerStages {
 }
 
 impl BrokerStages {
+    /// The mean time that Produce requests waited for journal commits.
+    pub fn commit_wait_us(&self) -> Option<f64> {
+        let mean_us = |stage: &str| Some(self.produce(stage)?.mean);
+        let total_us = mean_us("total")?;
+        Some(COMMIT_STAGES.into_iter().filter_map(mean_us).sum::<f64>().min(total_us))
+    }
+
     /// The latency of one stage of Produce requests.
     pub(crate) fn produce(&self, stage: &str) -> Option<Percentiles> {
         Some(self.time_us.iter().find(|time| time.api == "produce" && time.stage == stage)?.figures)
@@ -117,7 +124,7 @@ pub struct CoreBusy {
     pub appended_bytes: Option<u64>,
 }
 
-/// The cores of one broker of a local cluster.
+/// The cores of one of several brokers.
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeCores {
     /// The broker's node ID.

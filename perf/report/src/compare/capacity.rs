@@ -257,7 +257,7 @@ fn cpu_note(sweep: &CurveDocument, report: &RunReport) -> Option<&'static str> {
             "broker CPU was not measured; it needs --broker-pid for brokers on the same machine, --monitor-hosts HOST=PID, or Ringlog's admin endpoint",
         );
     }
-    (report.broker.pid.is_some() && report.remote.as_ref()?.brokers.len() > 1)
+    (report.broker.pid.is_some() && report.brokers.len() > 1)
         .then_some("broker CPU covers only one broker of the cluster; list all of them in --broker-pid")
 }
 

@@ -112,7 +112,7 @@ fn depends_on_partitioner(report: &RunReport) -> bool {
 }
 
 fn cluster_size(report: &RunReport) -> Option<i64> {
-    let remote = report.remote.as_ref().map(|cluster| cluster.brokers.len() as i64);
+    let remote = report.remote.as_ref().map(|_| report.brokers.len() as i64);
     remote.or(report.cluster.as_ref().map(|cluster| cluster.brokers.into()))
 }
 
@@ -167,14 +167,15 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
     // Only a Ringlog broker has an I/O backend, and that is io_uring unless the report names epoll.
-    let remote_brokers = || remote.iter().flat_map(|cluster| &cluster.brokers);
-    if report.broker.buffers != BufferMode::Unknown || remote_brokers().any(|broker| broker.machine.is_some())
+    if report.broker.buffers != BufferMode::Unknown
+        || report.brokers.iter().any(|broker| broker.machine.is_some())
     {
         let uses_epoll = report.broker.uses_epoll()
-            || remote_brokers().any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL));
+            || report.brokers.iter().any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL));
         fields.insert("I/O backend".to_string(), if uses_epoll { "epoll" } else { "io_uring" }.to_string());
     }
-    let machines = remote_brokers().flat_map(|broker| &broker.machine);
+    // The hardware of local brokers is the report's own `machine`.
+    let machines = report.brokers.iter().filter(|_| remote.is_some()).flat_map(|broker| &broker.machine);
     let hardware = distinct(machines.map(|machine| machine.hardware_id.clone()));
     fields.extend((!hardware.is_empty()).then(|| ("broker hardware".to_string(), hardware.join("+"))));
     fields
@@ -422,7 +423,8 @@ mod tests {
         {
             let [old, new] = [sample::run(7), run_with(BUFFER_MEMORY, "32MiB")].map(|mut run| {
                 (run.document.load.keys, run.document.load.arrivals) = (keys, arrivals);
-                run.document.remote.get_or_insert_default().brokers.resize_with(brokers, Default::default);
+                run.document.remote.get_or_insert_default();
+                run.document.brokers.resize_with(brokers, Default::default);
                 run
             });
             let found = mismatches(&[&old, &new]);

@@ -228,7 +228,7 @@ fn holds(element: &Value, condition: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::remote::{RemoteBroker, RemoteCluster};
+    use crate::broker::observed::ObservedBroker;
     use crate::sample;
 
     #[test]
@@ -271,8 +271,8 @@ mod tests {
         (document.broker.cpu_seconds, document.throughput.bytes) = (None, 2_000_000_000);
         for (seconds, expected) in [([Some(1.0), Some(2.0)], Some(1.5)), ([Some(1.0), None], None)] {
             let brokers =
-                seconds.map(|cpu_seconds| RemoteBroker { cpu_seconds, ..Default::default() }).to_vec();
-            document.remote = Some(RemoteCluster { brokers, ..Default::default() });
+                seconds.map(|cpu_seconds| ObservedBroker { cpu_seconds, ..Default::default() }).to_vec();
+            document.brokers = brokers;
             assert_eq!(cpu.of(&report(&document)), expected);
         }
     }

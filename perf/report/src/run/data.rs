@@ -320,14 +320,15 @@ impl DurabilityMode {
 }
 
 /// Whether the broker's buffers were registered with io_uring.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BufferMode {
     /// The buffers were registered, so the kernel pinned them only once.
     Registered,
     /// Not registered: the memlock limit is too small, or the broker uses epoll.
     Unregistered,
-    /// Unknown, because the benchmark did not start the broker.
+    /// The broker does not report it.
+    #[default]
     Unknown,
 }
 
@@ -367,17 +368,17 @@ pub struct BrokerFacts {
     pub pool_bytes: Option<u64>,
     /// Whether the broker's buffers were registered with io_uring.
     pub buffers: BufferMode,
-    /// The I/O backend of a local broker, such as `io_uring` or `epoll`.
+    /// The brokers' I/O backend, such as `io_uring` or `epoll`.
     pub io_backend: Option<String>,
-    /// Time from start to the `ready` line, in milliseconds.
+    /// Time from the start until every broker listed all brokers, in milliseconds.
     pub ready_ms: Option<f64>,
     /// How long the benchmark waited for the brokers that it started to zero-fill their journals, in seconds.
     pub journal_fill_wait_s: Option<f64>,
     /// What those brokers had left to fill when the wait ended, in bytes.
     pub journal_unfilled_bytes: Option<u64>,
-    /// The broker's internal stage timings during the measurement. `None` unless its admin endpoint is known.
+    /// The stages of a single broker, copied from the report's `brokers`, which is what readers use.
     pub stages: Option<BrokerStages>,
-    /// The load per core of each broker, if the benchmark started several.
+    /// The load per core of several brokers, likewise copied from `brokers`.
     pub nodes: Vec<NodeCores>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,

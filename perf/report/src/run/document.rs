@@ -20,10 +20,12 @@ use crate::broker::backlog::{BacklogGrowth, JournalBacklog};
 use crate::broker::cluster::{Cluster, Failover};
 use crate::broker::container::BrokerContainer;
 use crate::broker::iops::IopsShortage;
+use crate::broker::observed::ObservedBroker;
 use crate::broker::placement::ProcessPlacement;
-use crate::broker::remote::{RemoteBroker, RemoteCluster};
+use crate::broker::remote::RemoteCluster;
 use crate::broker::replicas::ReplicaHealth;
 use crate::broker::sent_bytes::SentBytes;
+use crate::broker::topic::TopicDurability;
 use crate::host::usage::{HostRole, HostUsage};
 use crate::latency::figures::{Percentiles, Produce, Rates};
 use crate::traffic::drain::BacklogDrain;
@@ -114,6 +116,10 @@ pub struct RunReport {
     pub compression_ratio: Option<f64>,
     /// The generator's threads and workers.
     pub generator: GeneratorFacts,
+    /// The effective settings of the run's topics.
+    pub topic: TopicDurability,
+    /// What was observed of each broker, by ID.
+    pub brokers: Vec<ObservedBroker>,
     /// The cluster of a run with `--brokers`.
     pub remote: Option<RemoteCluster>,
     /// The usage of each host; empty unless the run used SSH hosts.
@@ -158,23 +164,19 @@ impl RunReport {
 
     /// The CPU time of all brokers during the measurement; `None` unless it is known for each of them.
     pub fn broker_cpu_seconds(&self) -> Option<f64> {
-        let remote = self.remote.as_ref().filter(|cluster| !cluster.brokers.is_empty());
-        self.broker.cpu_seconds.or_else(|| remote?.brokers.iter().map(|broker| broker.cpu_seconds).sum())
+        let reported: Option<f64> = self.brokers.iter().map(|broker| broker.cpu_seconds).sum();
+        self.broker.cpu_seconds.or(reported.filter(|_| !self.brokers.is_empty()))
     }
 
-    /// The brokers of a run with `--brokers`.
-    pub fn remote_brokers(&self) -> impl Iterator<Item = &RemoteBroker> {
-        self.remote.iter().flat_map(|cluster| &cluster.brokers)
+    /// Returns what was observed of the broker `id`.
+    pub fn observed(&self, id: i32) -> Option<&ObservedBroker> {
+        self.brokers.iter().find(|broker| broker.id == id)
     }
 
     /// The bytes that took each way to a socket, summed over the brokers that reported their counters.
     pub fn sent_bytes(&self) -> SentBytes {
-        let single = self.broker.stages.iter().map(|stages| stages.sent_bytes);
-        let nodes = self.broker.nodes.iter().map(|node| node.sent_bytes);
-        let remote = self.remote_brokers().map(|broker| broker.stages.as_ref()?.sent_bytes);
-
         let mut total = SentBytes::default();
-        for sent in single.chain(nodes).chain(remote).flatten() {
+        for sent in self.brokers.iter().filter_map(|broker| broker.stages.as_ref()?.sent_bytes) {
             total.copied = total.copied.saturating_add(sent.copied);
             total.sendmsg_zc = total.sendmsg_zc.saturating_add(sent.sendmsg_zc);
             total.spliced = total.spliced.saturating_add(sent.spliced);

@@ -61,6 +61,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("produce.service_us", LATENCY),
     ("profile", "hertz"),
     ("remote.topic", "flush_messages flush_ms min_insync_replicas replication_factor"),
+    ("topic", "flush_messages flush_ms min_insync_replicas replication_factor"),
     ("replicas", "partitions under_replicated_max"),
     ("setup", "created_ms led_ms touched_ms"),
     ("share_groups", "accepted delivered delivery_count_max redelivered released unconfirmed"),

@@ -7,7 +7,9 @@ use load::group::ShareStats;
 use super::hosts;
 use crate::broker::attribution::{AttributedInterval, Attribution, LatencyCause, LatencyPeak};
 use crate::broker::container::BrokerContainer;
-use crate::broker::remote::{RemoteBroker, RemoteCluster, TopicDurability};
+use crate::broker::observed::ObservedBroker;
+use crate::broker::remote::RemoteCluster;
+use crate::broker::topic::TopicDurability;
 use crate::latency::figures::{Produce, Rates};
 use crate::run::data::Interval;
 use crate::traffic::events::{EventKind, TimelineEvent};
@@ -82,34 +84,29 @@ pub fn run(seed: u64) -> Run {
         attributed(20.0, 6_200.0, LatencyCause::Unexplained, None, network),
     ];
     report.attribution = Some(Attribution { intervals });
-    let broker = |id| RemoteBroker {
+    let broker = |id| ObservedBroker {
         id,
         address: format!("broker{id}:9092"),
         admin: Some(format!("broker{id}:9644")),
         version: Some("ringlog 0.1.0 (a1b2c3d)".to_string()),
-        io_backend: report.broker.io_backend.clone(),
         machine: Some(report.machine.clone()),
-        cpu_seconds: report.broker.cpu_seconds,
-        busy_polls: false,
         round_trip_us: Some(110.0),
         rss_bytes: report.broker.rss_bytes_max,
-        stages: report.broker.stages.clone(),
-        backlog: report.broker.backlog,
-        shards: None,
-        iops_shortage: report.broker.iops_shortage,
         disk: report.disk.clone(),
-        note: None,
+        ..report.brokers[0].clone()
+    };
+    report.brokers = (1..=3).map(broker).collect();
+    report.topic = TopicDurability {
+        replication_factor: Some(3),
+        min_insync_replicas: Some(2),
+        flush_messages: Some(1),
+        flush_ms: Some(i64::MAX),
+        write_caching: None,
     };
     report.remote = Some(RemoteCluster {
         cluster_id: Some("q1Sh-9_ISia_zwGINzRvyQ".to_string()),
-        topic: TopicDurability {
-            replication_factor: Some(3),
-            min_insync_replicas: Some(2),
-            flush_messages: Some(1),
-            flush_ms: Some(i64::MAX),
-            write_caching: None,
-        },
-        brokers: (1..=3).map(broker).collect(),
+        topic: report.topic,
+        brokers: report.brokers.clone(),
         notes: Vec::new(),
     });
     add_tail(&mut run);

@@ -16,6 +16,7 @@ use text::calendar;
 
 use crate::broker::backlog::JournalBacklog;
 use crate::broker::cluster::{self, Cluster, Failover, KilledBroker, Replication};
+use crate::broker::observed::ObservedBroker;
 use crate::broker::placement::ProcessPlacement;
 use crate::broker::profile::{HotFunction, Profile};
 use crate::broker::replicas::{ReplicaHealth, ReplicaPoint};
@@ -77,6 +78,18 @@ pub fn spread(p50: f64, count: u64) -> Percentiles {
 }
 
 /// Returns synthetic broker stage timings.
+fn observed_broker() -> ObservedBroker {
+    let mut broker = ObservedBroker {
+        id: 1,
+        address: "127.0.0.1:9092".to_string(),
+        io_backend: Some("io_uring".to_string()),
+        backlog: Some(JournalBacklog::default()),
+        ..ObservedBroker::default()
+    };
+    broker.set_stages(Some(stages()));
+    broker
+}
+
 fn stages() -> BrokerStages {
     let time = |api: &str, stage: &str, p50| StageTime {
         api: api.to_string(),
@@ -184,6 +197,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         share_groups: None,
         generator: Default::default(),
         remote: None,
+        topic: Default::default(),
+        brokers: vec![observed_broker()],
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
         limited_by: None,

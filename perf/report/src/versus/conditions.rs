@@ -91,12 +91,12 @@ impl RunConditions {
         let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
         let (limit, facts) = (report.limited_by(), report.facts());
         let slos = if report.partial { LimitVerdict::Met } else { report.slos_verdict() };
-        let mut brokers = report.remote.iter().flat_map(|remote| &remote.brokers);
+        let mut brokers = report.brokers.iter();
 
         Self {
             closed_loop,
             own_rate: facts.has(Reason::OwnRate),
-            durability: report.remote.as_ref().map(|cluster| cluster.durability(report.load.acks)),
+            durability: Some(report.observed_durability()),
             saturation: report.saturation(),
             limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
             disk_limited: limit.part == LimitingPart::Disk,

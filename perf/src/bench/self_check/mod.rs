@@ -12,6 +12,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment};
 use hdrhistogram::Histogram;
 use load::cpus::usable_cpus;
 use load::interval::LatencyKind;
@@ -19,14 +20,12 @@ use load::plan::{Arrivals, Mode};
 use load::{Outcome, Phase};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::child::BrokerProcess;
 use super::load_options::LoadOptions;
 use super::quantity::{Bytes, DurationArg, SizeRange};
 use super::{disk, resolve};
 use crate::default_dirs;
 use crate::exit;
 use crate::report::units;
-use crate::scratch::ScratchDir;
 use crate::topology::separate_cpu;
 use arithmetic::{Row, TOLERANCE, elsewhere_max_us, theoretical_latency};
 
@@ -153,17 +152,24 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     plan.check().map_err(exit::UsageError::because)?;
     let cpus = usable_cpus();
     plan.cpus = Vec::from_iter(cpus.first().and_then(|broker| separate_cpu(&[*broker])));
-    std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
-    let place = ScratchDir::new(&args.data, "self-check")?;
+
+    let deployment = Deployment::local(&args.data)?;
     let bytes = args.rate * (plan.warm_up + plan.duration).as_secs_f64() * plan.record_bytes_mean();
-    disk::check(place.path(), bytes as u64)?;
-    let core = cpus.first().copied().unwrap_or(0).to_string();
-    let stop = crate::stop::on_signal_or_hangup()?;
-    let broker =
-        BrokerProcess::start(&place.path().join("data"), &core, &place.path().join("broker.log"), &stop)?;
-    plan.brokers = vec![broker.address.clone()];
-    let pid =
-        i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
+    disk::check(default_dirs::split(&args.data)[0], bytes as u64)?;
+
+    let stop = text::stop::on_signal_or_hangup()?;
+    let log = tempfile::NamedTempFile::new_in(default_dirs::split(&args.data)[0])
+        .context("cannot create the broker's log")?;
+    let spec = ClusterSpec {
+        nodes: 1,
+        logs: vec![log.path().to_path_buf()],
+        server_cores: vec![cpus.first().copied().unwrap_or(0).to_string()],
+        ..ClusterSpec::default()
+    };
+    let package = BrokerPackage::fetch(BrokerDefinition::attached_ringlog(None)?, &args.data)?;
+    let broker = deployment.start(&package, &spec, &stop)?;
+    plan.brokers.clone_from(&broker.addresses);
+    let pid = Pid::from_raw(broker.local_pids()[0].cast_signed()).context("invalid broker process ID")?;
 
     let (begun, begins) = channel();
     let (planned, generator_stop) = (plan.clone(), Arc::clone(&stop));

@@ -69,8 +69,8 @@ pub(crate) fn load_line(report: &RunReport) -> String {
         format!("{}{}", report.durability.displayed(), load.extras()),
     ];
 
-    if let Some(cluster) = &report.remote {
-        let [replicas, in_sync, ..] = cluster.topic.rows().map(|(name, value)| format!("{name} {value}"));
+    if report.remote.is_some() {
+        let [replicas, in_sync, ..] = report.topic.rows().map(|(name, value)| format!("{name} {value}"));
         parts.extend([replicas, in_sync]);
     } else if let Some(factor) = report.setting("load.replication-factor").filter(|factor| *factor != "-1") {
         parts.push(format!("replication factor {factor}"));
@@ -85,11 +85,11 @@ pub(crate) fn load_line(report: &RunReport) -> String {
 
 /// States the number of brokers and of their CPUs, as far as they are known.
 fn brokers(report: &RunReport) -> String {
-    let remote = report.remote.as_ref().map(|cluster| cluster.brokers.len());
+    let remote = report.remote.as_ref().map(|_| report.brokers.len());
     let count = remote.or(report.cluster.as_ref().map(|cluster| cluster.brokers as usize)).unwrap_or(1);
 
-    // A remote Ringlog broker reports one core for each CPU that it uses.
-    let reported = || report.remote_brokers().map(|broker| Some(broker.stages.as_ref()?.cores.len())).sum();
+    // A Ringlog broker reports one core for each CPU that it uses.
+    let reported = || report.brokers.iter().map(|broker| Some(broker.stages.as_ref()?.cores.len())).sum();
     identity::size(count, report.broker.cpu_count().or_else(reported))
 }
 

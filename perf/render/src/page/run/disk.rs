@@ -18,6 +18,8 @@ const FLUSH: (&str, &str) = ("produce", "flush");
 /// Renders the disk section. Empty if no disk was monitored.
 pub(crate) fn disk(document: &RunReport) -> Markup {
     let Some(disk) = &document.disk else { return Markup::default() };
+    let single = if let [only] = &document.brokers[..] { only.stages.as_ref() } else { None };
+
     html! {
         section {
             h2 { "Disk" }
@@ -27,7 +29,7 @@ pub(crate) fn disk(document: &RunReport) -> Markup {
                  completion."
             }
             (panels(&disk.intervals))
-            (table("disk", disk, flush_stage("broker", document.broker.stages.as_ref())))
+            (table("disk", disk, flush_stage("brokers.0", single)))
         }
     }
 }

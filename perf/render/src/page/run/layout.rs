@@ -2,6 +2,7 @@
 
 use load::interval::coarsened;
 use maud::{Markup, Render, html};
+use report::broker::stages::BrokerEvent;
 use report::latency::figures::Percentiles;
 use report::run::data::{Interval, LatencySet, SamplesOf};
 use report::run::document::IntervalDocument;
@@ -9,8 +10,8 @@ use report::{Run, RunReport};
 
 use super::attribution::{containers, worst_intervals};
 use super::{
-    breakdown, cluster, disk, drain, events, facts, faults, floors, generator, groups, header, hosts,
-    profile, remote, stages, transactions, warm,
+    breakdown, brokers, cluster, disk, drain, events, facts, faults, floors, generator, groups, header,
+    hosts, profile, stages, transactions, warm,
 };
 use crate::page::chart::broker_events::Marks;
 use crate::page::chart::curve::{Series, percentile_curve};
@@ -84,7 +85,7 @@ const CLIENT_SECTIONS: [Section; 5] = [
 const BROKER_SECTIONS: [Section; 8] = [
     hosts::hosts,
     cluster::cluster,
-    remote::remote,
+    brokers::brokers,
     containers,
     stages::stages,
     disk::disk,
@@ -214,7 +215,8 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> Markup {
     let Some(first) = intervals.first() else { return Markup::default() };
     let samples: Vec<SamplesOf> = over_time(document).map(|operation| operation.samples).collect();
     let range = timeline::latency_range(intervals, &samples);
-    let marks = marks(document);
+    let background = broker_events(document);
+    let marks = Marks { background: &background, events: &document.events };
     let latencies = over_time(document).map(|operation| {
         timeline::latency(intervals, operation.class, operation.name, range, operation.samples, marks)
     });
@@ -237,7 +239,7 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> Markup {
                     " Red marks show late sends."
                 }
                 @if !marks.background.is_empty() {
-                    " The bars below show the broker's background work over time; a stronger colour means \
+                    " The bars below show the brokers' background work over time; a stronger colour means \
                      more events. Rare events are also marked with a vertical line."
                 }
             }
@@ -248,9 +250,9 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> Markup {
     }
 }
 
-fn marks(document: &RunReport) -> Marks<'_> {
-    let background = document.broker.stages.as_ref().map_or(&[][..], |stages| &stages.marks);
-    Marks { background, events: &document.events }
+fn broker_events(document: &RunReport) -> Vec<BrokerEvent> {
+    let stages = document.brokers.iter().filter_map(|broker| broker.stages.as_ref());
+    stages.flat_map(|stages| stages.marks.iter().copied()).collect()
 }
 
 fn interval_words(seconds: u64) -> String {
@@ -258,10 +260,12 @@ fn interval_words(seconds: u64) -> String {
 }
 
 fn heat(intervals: &[Interval], document: &RunReport) -> Markup {
+    let background = broker_events(document);
+    let marks = Marks { background: &background, events: &document.events };
     let maps: Vec<Markup> = over_time(document)
         .filter_map(|operation| {
             let scale = HeatScale::of(&[intervals], operation.samples)?;
-            Some(heatmap(intervals, marks(document), operation.name, operation.samples, scale))
+            Some(heatmap(intervals, marks, operation.name, operation.samples, scale))
         })
         .collect();
     if maps.is_empty() {

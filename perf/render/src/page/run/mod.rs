@@ -2,6 +2,7 @@
 
 pub(super) mod attribution;
 pub(super) mod breakdown;
+pub(super) mod brokers;
 pub(super) mod cluster;
 pub(super) mod disk;
 pub(super) mod drain;
@@ -15,7 +16,6 @@ pub(super) mod header;
 pub(super) mod hosts;
 pub(super) mod layout;
 pub(super) mod profile;
-pub(super) mod remote;
 pub(super) mod stages;
 pub(super) mod transactions;
 pub(super) mod warm;

@@ -9,48 +9,63 @@ use text::units;
 
 use crate::page::chart::spread::{Spread, latency, spreads};
 use crate::page::common::html::{concat, figure, join};
-use crate::page::common::table::{Table, TableCell, cell, meter, numeric, or_dash, table};
+use crate::page::common::table::{Table, TableCell, bounded, cell, meter, numeric, or_dash, table};
 
 /// Maximum number of stages to show.
 const STAGES_SHOWN_MAX: usize = 40;
 /// Maximum number of cores to show.
 const CORES_SHOWN_MAX: usize = 128;
 
-/// Renders the sections on stages, CPU and bytes sent. Empty if the metrics of the local brokers are unavailable.
+/// The maximum size of each section, which is enough for about twenty brokers.
+const SECTION_BYTES_MAX: usize = 250_000;
+
+/// Renders the sections on stages, CPU and bytes sent. Empty if no broker reported its metrics.
 pub(crate) fn stages(document: &RunReport) -> Markup {
-    let single = document.broker.stages.as_ref();
-    let load = html! {
-        @if let Some(stages) = single { (core_table("broker.stages", &stages.cores)) }
-        @for (index, node) in document.broker.nodes.iter().enumerate() {
-            h3 { "Broker " (node.id) }
-            (core_table(&format!("broker.nodes.{index}"), &node.cores))
-        }
-    };
+    let times = for_each_broker(document, times);
+    let cores = for_each_broker(document, |key, stages| core_table(&format!("{key}.stages"), &stages.cores));
+    let sends = for_each_broker(document, |key, stages| {
+        stages.sent_bytes.map(|sent| sends(&format!("{key}.stages"), sent)).unwrap_or_default()
+    });
 
-    let sections = [
-        ("Stages in the broker", single.map(|stages| times("broker", stages)).unwrap_or_default()),
-        ("CPU per core", with_core_legend(load)),
-        ("Bytes sent", local_sends(document)),
-    ];
-    html! { @for (title, body) in sections { @if !body.0.is_empty() { section { h2 { (title) } (body) } } } }
-}
-
-fn local_sends(document: &RunReport) -> Markup {
     html! {
-        @if let Some(sent) = document.broker.stages.as_ref().and_then(|stages| stages.sent_bytes) {
-            (sends("broker.stages", sent))
-        }
-        @for (index, node) in document.broker.nodes.iter().enumerate() {
-            @if let Some(sent) = node.sent_bytes {
-                h3 { "Broker " (node.id) }
-                (sends(&format!("broker.nodes.{index}"), sent))
+        @if !times.0.is_empty() {
+            section {
+                h2 { "Stages in the broker" }
+                p.lead {
+                    "Each line runs from the median through p99 and p99.9 to the maximum. Stages overlap, and \
+                     their percentiles do not add up to the total."
+                }
+                (times)
             }
         }
+        @if !cores.0.is_empty() {
+            section {
+                h2 { "CPU per core" }
+                p.lead {
+                    "CPU utilisation of each broker core's thread. For the remaining time, the thread was \
+                     waiting for the disk or for requests."
+                }
+                (cores)
+            }
+        }
+        @if !sends.0.is_empty() { section { h2 { "Bytes sent" } (sends) } }
     }
 }
 
+/// Renders `part` for each broker that has one. `part` receives the broker's key in `report.json`.
+fn for_each_broker(document: &RunReport, part: impl Fn(&str, &BrokerStages) -> Markup) -> Markup {
+    let parts = document.brokers.iter().enumerate().filter_map(|(index, broker)| {
+        let body = part(&format!("brokers.{index}"), broker.stages.as_ref()?);
+        (!body.0.is_empty())
+            .then(|| html! { @if document.brokers.len() > 1 { h3 { "Broker " (broker.id) } } (body) })
+    });
+
+    let (shown, more) = bounded(parts, SECTION_BYTES_MAX);
+    html! { (shown) (more) }
+}
+
 /// Renders the `sent_bytes` of the object whose key in `report.json` is `parent`.
-pub(crate) fn sends(parent: &str, sent: SentBytes) -> Markup {
+fn sends(parent: &str, sent: SentBytes) -> Markup {
     let parts = sent.parts().map(|(key, label, bytes)| {
         html! { (figure(&format!("{parent}.sent_bytes.{key}"), bytes, &units::bytes(bytes))) " " (label) }
     });
@@ -58,7 +73,7 @@ pub(crate) fn sends(parent: &str, sent: SentBytes) -> Markup {
 }
 
 /// The stage latencies of the broker whose key in `report.json` is `broker`.
-pub(crate) fn times(broker: &str, stages: &BrokerStages) -> Markup {
+fn times(broker: &str, stages: &BrokerStages) -> Markup {
     if stages.time_us.is_empty() {
         return Markup::default();
     }
@@ -74,11 +89,7 @@ pub(crate) fn times(broker: &str, stages: &BrokerStages) -> Markup {
         .map(|(index, time)| time_row(&format!("{broker}.stages.time_us.{index}"), time));
 
     html! {
-        p.lead {
-            "Measured inside the broker over " (units::significant_trimmed(stages.window_s)) " s. Each line \
-             runs from the median through p99 and p99.9 to the maximum. Stages overlap, and their \
-             percentiles do not add up to the total."
-        }
+        p.lead { "Measured inside the broker over " (units::significant_trimmed(stages.window_s)) " s." }
         figure.broad { (spreads(&lines, "Time in each stage")) }
         details { summary { "Values" } (table(&["stage"], &["count", "p50", "p99", "p99.9", "max"], rows)) }
         (flushes(broker, stages))
@@ -132,23 +143,6 @@ fn flushes(broker: &str, stages: &BrokerStages) -> Markup {
         rows.push(row("Acknowledgements per flush", "acks_per_flush", figures, units::significant_trimmed));
     }
     table(&["journal flushes"], &["flushes", "p50", "p99", "max"], rows.into_iter())
-}
-
-/// The per-core CPU utilization of the broker whose key in `report.json` is `broker`.
-pub(crate) fn cores(broker: &str, stages: &BrokerStages) -> Markup {
-    with_core_legend(core_table(&format!("{broker}.stages"), &stages.cores))
-}
-
-fn with_core_legend(tables: Markup) -> Markup {
-    html! {
-        @if !tables.0.is_empty() {
-            p.lead {
-                "CPU utilisation of each broker core's thread. For the remaining time, the thread was \
-                 waiting for the disk or for requests."
-            }
-            (tables)
-        }
-    }
 }
 
 /// A column's heading, key in `report.json`, value and format.
