@@ -8,6 +8,9 @@ use serde_json::Value;
 
 const MANUAL: &str = include_str!("../../../docs/reference/report-schema.md");
 
+/// The longest chain of "as in" references that is followed. A description can refer to its own path.
+const REFERENCES_MAX: usize = 4;
+
 /// Returns each key of a report that has every section, with its value. `[]` in a path stands for a list's elements.
 fn sample_keys() -> BTreeMap<String, Value> {
     let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
@@ -90,10 +93,15 @@ impl DescribedKeys {
     }
 
     fn contains(&self, path: &str) -> bool {
+        self.contains_within(path, REFERENCES_MAX)
+    }
+
+    fn contains_within(&self, path: &str, references_left: usize) -> bool {
         let is_referenced = |(from, to): &(String, String)| {
-            path.strip_prefix(&format!("{from}.")).is_some_and(|rest| self.contains(&child(to, rest)))
+            let rest = path.strip_prefix(&format!("{from}."));
+            rest.is_some_and(|rest| self.contains_within(&child(to, rest), references_left - 1))
         };
-        self.paths.contains(path) || self.references.iter().any(is_referenced)
+        self.paths.contains(path) || (references_left > 0 && self.references.iter().any(is_referenced))
     }
 }
 
