@@ -358,6 +358,7 @@ fn catch_up_consumers_reread_the_preload_while_others_read_the_tail() {
         plan.preload_bytes = 300_000;
         plan.catch_up = 2;
         plan.catch_up_after = Duration::from_millis(100);
+        plan.duration = Duration::from_secs(2);
     });
     assert!(outcome.findings.clean(), "{:?}", outcome.findings);
     let counts = outcome.measured.counts;
