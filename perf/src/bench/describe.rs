@@ -124,6 +124,10 @@ pub(super) fn settings(settled: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting>
 
 /// The command that repeats the run, with every load option spelled out and without secrets.
 pub(super) fn command_line(settled: &ResolvedLoad, args: &BenchArgs) -> String {
+    if args.prepared.is_some() && args.is_local() {
+        return command_line_for_running_brokers(settled, args);
+    }
+
     let mut words = load_args(settled);
     if settled.plan.existing_topic {
         push_option(&mut words, "topic", &settled.plan.topic);
@@ -132,6 +136,16 @@ pub(super) fn command_line(settled: &ResolvedLoad, args: &BenchArgs) -> String {
     words.extend(target_args(args));
     let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
     format!("ringlog bench {}", words.join(" "))
+}
+
+/// No option of a plain run starts a comparison's local brokers. Without their addresses, the command would run a load
+/// that was measured on Kafka against Ringlog.
+fn command_line_for_running_brokers(load: &ResolvedLoad, args: &BenchArgs) -> String {
+    let mut load = load.clone();
+    load.settings.retain(|setting| setting.name != "load.nodes");
+
+    let brokers = load.plan.brokers.clone();
+    command_line(&load, &BenchArgs { brokers, set: Vec::new(), broker_warmup: None, ..args.clone() })
 }
 
 /// Every load option except `--topic`, as unquoted arguments.
@@ -166,7 +180,9 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
     if crate::default_dirs::split(&args.data).len() > 1 {
         push_each(&mut words, "data", [path_text(&args.data)]);
     }
-    push_each(&mut words, "broker-cores", &args.broker_cores);
+    // The CPUs of a comparison's brokers on SSH hosts have no flag.
+    let broker_cores = args.broker_cores.as_ref().filter(|_| args.ssh.broker_hosts.is_empty());
+    push_each(&mut words, "broker-cores", broker_cores);
     push_each(&mut words, "broker-binary", args.broker_binary.as_deref().map(path_text));
     push_each(&mut words, "broker-warmup", args.broker_warmup);
     push_each(&mut words, "load-core", args.load_core);

@@ -99,6 +99,11 @@ fn runs_of_identical_brokers_are_interleaved_and_a_finished_suite_row_is_kept() 
         let report = fs::read_to_string(folder.join("report.json")).expect("a report");
         let report: serde_json::Value = serde_json::from_str(&report).expect("json");
         assert!(report["broker"]["cpu_seconds"].is_f64(), "its broker's process was watched");
+        let command = report["command_line"].as_str().expect("a command");
+        assert!(
+            command.contains("--brokers 127.0.0.1:") && !command.contains("--broker-warmup"),
+            "{command}"
+        );
     }
     let ratio = &row["results"][0]["times_better"];
     assert_eq!((&ratio["pairs"], &ratio["left_out"]), (&2.into(), &0.into()), "{ratio}");
