@@ -11,7 +11,7 @@ use crate::page::chart::spread::latency;
 use crate::page::common::table::{LIST_BYTES_MAX, TableCell, bounded, cell, clipped, number, table, titled};
 
 /// The maximum total size of the per-broker details on the page, which is enough for about twenty brokers.
-const DETAILS_BYTES_MAX: usize = 150_000;
+const DETAILS_BYTES_MAX: usize = 90_000;
 
 /// Renders the section on the brokers. It is empty for the null broker.
 pub(crate) fn brokers(document: &RunReport) -> Markup {

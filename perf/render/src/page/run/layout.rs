@@ -250,9 +250,21 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> Markup {
     }
 }
 
+/// Returns the events of all brokers. Those of one kind in the same second share a bar.
 fn broker_events(document: &RunReport) -> Vec<BrokerEvent> {
     let stages = document.brokers.iter().filter_map(|broker| broker.stages.as_ref());
-    stages.flat_map(|stages| stages.marks.iter().copied()).collect()
+    let mut events: Vec<BrokerEvent> = stages.flat_map(|stages| stages.marks.iter().copied()).collect();
+
+    let slot = |event: &BrokerEvent| (event.start_s.round() as u64, event.kind as u8);
+    events.sort_by_key(slot);
+    events.dedup_by(|later, kept| {
+        let merges = slot(later) == slot(kept);
+        if merges {
+            kept.count = kept.count.saturating_add(later.count);
+        }
+        merges
+    });
+    events
 }
 
 fn interval_words(seconds: u64) -> String {

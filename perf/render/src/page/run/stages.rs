@@ -17,13 +17,17 @@ const STAGES_SHOWN_MAX: usize = 40;
 const CORES_SHOWN_MAX: usize = 128;
 
 /// The maximum size of each section, which is enough for about twenty brokers.
-const SECTION_BYTES_MAX: usize = 250_000;
+const TIMES_BYTES_MAX: usize = 250_000;
+const CORES_BYTES_MAX: usize = 100_000;
+const SENDS_BYTES_MAX: usize = 10_000;
 
 /// Renders the sections on stages, CPU and bytes sent. Empty if no broker reported its metrics.
 pub(crate) fn stages(document: &RunReport) -> Markup {
-    let times = for_each_broker(document, times);
-    let cores = for_each_broker(document, |key, stages| core_table(&format!("{key}.stages"), &stages.cores));
-    let sends = for_each_broker(document, |key, stages| {
+    let times = for_each_broker(document, TIMES_BYTES_MAX, times);
+    let cores = for_each_broker(document, CORES_BYTES_MAX, |key, stages| {
+        core_table(&format!("{key}.stages"), &stages.cores)
+    });
+    let sends = for_each_broker(document, SENDS_BYTES_MAX, |key, stages| {
         stages.sent_bytes.map(|sent| sends(&format!("{key}.stages"), sent)).unwrap_or_default()
     });
 
@@ -53,14 +57,18 @@ pub(crate) fn stages(document: &RunReport) -> Markup {
 }
 
 /// Renders `part` for each broker that has one. `part` receives the broker's key in `report.json`.
-fn for_each_broker(document: &RunReport, part: impl Fn(&str, &BrokerStages) -> Markup) -> Markup {
+fn for_each_broker(
+    document: &RunReport,
+    bytes_max: usize,
+    part: impl Fn(&str, &BrokerStages) -> Markup,
+) -> Markup {
     let parts = document.brokers.iter().enumerate().filter_map(|(index, broker)| {
         let body = part(&format!("brokers.{index}"), broker.stages.as_ref()?);
         (!body.0.is_empty())
             .then(|| html! { @if document.brokers.len() > 1 { h3 { "Broker " (broker.id) } } (body) })
     });
 
-    let (shown, more) = bounded(parts, SECTION_BYTES_MAX);
+    let (shown, more) = bounded(parts, bytes_max);
     html! { (shown) (more) }
 }
 
