@@ -40,8 +40,8 @@ fn main() -> anyhow::Result<()> {
     }
     let (a, b) = (runs::read(&dir.join("a"))?, runs::read(&dir.join("b"))?);
     let command_line = "ringlog report compare a b".to_string();
-    let question = CompareOptions { command_line, ..CompareOptions::default() };
-    let document = compare::answer(&a, &b, &[], question)?;
+    let options = CompareOptions { command_line, ..CompareOptions::default() };
+    let document = compare::compare_sets(&a, &b, &[], options)?;
     let file = dir.join("comparison.html");
     std::fs::write(dir.join("comparison.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(&file, page::comparison(&document, &a, &b, &dir))?;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 use serde::de::{Deserialize, Deserializer};
-pub use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg, SizeRange}; // ALIAS
+use text::quantity::{DurationArg, SettingArg, SizeRange};
 
 /// One [`SizeRange`], or several with relative weights: `100:90,1KiB..4KiB:10`.
 #[derive(Clone, PartialEq, Debug)]

@@ -10,11 +10,10 @@ use client::connection_config::ConnectionConfig;
 use client::metadata::{BrokerInfo, ClusterMetadata, TopicInfo, request_metadata};
 use load::clock;
 use load::plan::{Acks, Plan};
-use wire::list_offsets;
-
 use report::RunReport;
 use report::broker::replicas::{ReplicaHealth, ReplicaPoint};
 use report::run::data::Interval;
+use wire::list_offsets;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits the size of a long run's report.

@@ -1,7 +1,5 @@
 //! How reports name a run, its target and the build.
 
-pub use text::version::{build, set_build}; // ALIAS
-
 use crate::run::data::BrokerFacts;
 
 /// The `workload` name of a run without `--name` or `--workload`. Trends and noise floors use the workload name to

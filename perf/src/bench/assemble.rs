@@ -2,27 +2,26 @@
 
 use load::Outcome;
 use load::plan::Plan;
+use report::Run;
+use report::judge::LimitVerdict;
+use report::run::cause::InvalidCause;
+use report::run::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
+use report::run::document::{RunReport, Validity};
 
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
 use super::target::Target;
 use super::{BenchArgs, cluster, describe, outcome, tail};
-use crate::judge::LimitVerdict;
-use crate::report::Run;
-use crate::report::cause::InvalidCause;
-use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
-use crate::report::identity;
-use crate::report::json::{RunReport, Validity};
 
 /// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
 pub(super) fn description(
     args: &BenchArgs,
-    settled: &ResolvedLoad,
+    resolved_load: &ResolvedLoad,
     machine: &MachineFingerprint,
     target: &Target,
     outcome: &Outcome,
 ) -> RunReport {
-    let plan = &settled.plan;
+    let plan = &resolved_load.plan;
     let broker = &target.facts;
     let acks = plan.acks;
     let durability =
@@ -31,13 +30,16 @@ pub(super) fn description(
     RunReport {
         schema_version: SCHEMA_VERSION,
         run_id: String::new(),
-        tool_version: identity::build().to_string(),
-        workload: settled.name.clone(),
-        builtin_workload: super::workload_origin::unedited_builtin(&settled.name, &settled.settings)
-            .map(str::to_string),
+        tool_version: text::version::build().to_string(),
+        workload: resolved_load.name.clone(),
+        builtin_workload: super::workload_origin::unedited_builtin(
+            &resolved_load.name,
+            &resolved_load.settings,
+        )
+        .map(str::to_string),
         duration_s: plan.duration.as_secs_f64(),
-        command_line: describe::command_line(settled, args),
-        settings: describe::settings(settled, args),
+        command_line: describe::command_line(resolved_load, args),
+        settings: describe::settings(resolved_load, args),
         load: load_settings(plan),
         machine: machine.clone(),
         durability: durability.into(),
@@ -45,7 +47,7 @@ pub(super) fn description(
             placement: super::placement::with_generator(&broker.placement, &plan.cpus),
             ..broker.clone()
         },
-        cluster: cluster::facts(settled, broker, machine.cores),
+        cluster: cluster::facts(resolved_load, broker, machine.cores),
         setup: outcome.setup,
         check: outcome::data_check(outcome),
         started_unix_ms: 0,
@@ -83,7 +85,7 @@ pub(super) fn description(
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
         limited_by: None,
-        workload_approximations: settled.approximations.clone(),
+        workload_approximations: resolved_load.approximations.clone(),
         attribution: None,
         floors: None,
         share_of_floor: Vec::new(),

@@ -53,7 +53,7 @@ fn default_replication(args: &BenchArgs, workload: &mut LoadOptions) {
     let default = *workload.replication_factor.get_or_insert(args.ssh.broker_hosts.len().min(3) as i16);
     let is_set_on_brokers = args.set.iter().any(|set| set.split('=').next() == Some(MIN_ISR))
         || workload.broker_config.iter().any(|setting| setting.name == MIN_ISR);
-    if args.knobs.replication_factor.unwrap_or(default) >= 3 && !is_set_on_brokers {
+    if args.load_options.replication_factor.unwrap_or(default) >= 3 && !is_set_on_brokers {
         workload.default_topic_config(MIN_ISR, "2");
     }
 }
@@ -62,7 +62,7 @@ fn default_replication(args: &BenchArgs, workload: &mut LoadOptions) {
 mod tests {
     use super::*;
     use crate::bench::Bench;
-    use crate::bench::resolve::settle;
+    use crate::bench::resolve::resolve_load;
 
     fn args(line: &str) -> BenchArgs {
         Bench::parse(format!("bench {line}").split(' ')).expect(line).args
@@ -79,7 +79,7 @@ mod tests {
         ] {
             let (args, mut file) = (args(&format!("--broker-hosts {line}")), LoadOptions::default());
             default_replication(&args, &mut file);
-            let plan = settle(&args.knobs, &file, String::new()).plan;
+            let plan = resolve_load(&args.load_options, &file, String::new()).plan;
             let found = plan.topic_configs.iter().find(|(name, _)| name == MIN_ISR);
             assert_eq!(
                 (plan.replication, found.map(|(_, value)| value.as_str())),

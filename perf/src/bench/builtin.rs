@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-
-use crate::default_dirs;
+use text::default_dirs;
 
 macro_rules! files {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../", $path)))),*] };

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, ensure};
 use client::security::{displayed_name, secrets};
 use load::plan::{Acks, IDEMPOTENT_DEPTH_MAX};
+use report::run::data::Origin;
 
 use super::BenchArgs;
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::properties::{self, Client};
-use super::resolve::settle;
-use crate::report::data::Origin;
+use super::resolve::resolve_load;
 
 /// Adds the properties to `workload` if they are to be applied. Returns notes for the user.
 pub(crate) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
@@ -28,7 +28,7 @@ pub(crate) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Res
             "--apply-properties requires --command-config FILE or -X NAME=VALUE"
         );
         let mut options = translate(&given)?;
-        drop_conflicts(&mut options, &args.knobs, workload);
+        drop_conflicts(&mut options, &args.load_options, workload);
         workload.properties = Some(Box::new(options));
     }
     Ok(notes(&given, args, workload))
@@ -75,7 +75,7 @@ fn drop_conflicts(options: &mut LoadOptions, flags: &LoadOptions, workload: &Loa
 }
 
 fn notes(given: &[(String, String)], args: &BenchArgs, workload: &LoadOptions) -> Vec<String> {
-    let settings = settle(&args.knobs, workload, String::new()).settings;
+    let settings = resolve_load(&args.load_options, workload, String::new()).settings;
     let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (name, _) in given {
         let Some(property) = properties::find(name) else {
@@ -93,7 +93,7 @@ fn notes(given: &[(String, String)], args: &BenchArgs, workload: &LoadOptions) -
         names.entry(outcome).or_default().insert(name);
     }
 
-    let applied = workload.properties.as_deref().filter(|_| args.knobs.depth.is_none());
+    let applied = workload.properties.as_deref().filter(|_| args.load_options.depth.is_none());
     names
         .into_iter()
         .map(|(outcome, names)| format!("{outcome}: {}", Vec::from_iter(names).join(", ")))
@@ -115,7 +115,7 @@ mod tests {
         args.security.command_config = Some(file.path().to_owned());
         let mut workload = workload::parse(workload).unwrap();
         let notes = merge(&args, &mut workload)?.join("\n");
-        let plan = settle(&args.knobs, &workload, String::new()).plan;
+        let plan = resolve_load(&args.load_options, &workload, String::new()).plan;
         assert_eq!(plan.check(), Ok(()));
         Ok((plan, notes))
     }

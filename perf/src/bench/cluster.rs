@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::Client;
+use deploy::topology::{parse_cpus, picked_cores};
 use load::plan::Plan;
 use load::provision::await_leaders;
 use load::{Phase, Progress};
+use report::broker::cluster::{Cluster, KilledBroker};
+use report::run::data::BrokerFacts;
+use text::exit::{UsageError, sentence};
 
 use super::BenchArgs;
 use super::experiment::first_cpus;
 use super::load_options::LoadOptions;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
-use crate::exit::{UsageError, sentence};
-use crate::report::cluster::{Cluster, KilledBroker};
-use crate::report::data::BrokerFacts;
-use crate::topology::{parse_cpus, picked_cores};
 
 /// Broker settings that `--nodes` sets, and that the user may not override.
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
@@ -50,7 +50,7 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
     args.broker_cores = match args.core_count {
         Some(count) => {
             let available = flag.map_or_else(load::cpus::usable_cpus, parse_cpus);
-            let total = count.saturating_mul(args.knobs.nodes.or(file.nodes).unwrap_or(1));
+            let total = count.saturating_mul(args.load_options.nodes.or(file.nodes).unwrap_or(1));
             Some(picked_cores(&first_cpus(&available, total)?))
         }
         None => list.map(str::to_owned),
@@ -62,8 +62,8 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
 ///
 /// # Errors
 /// If they conflict. The message suggests a fix.
-pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), UsageError> {
-    let ResolvedLoad { plan, nodes, kill_one, .. } = settled;
+pub(super) fn check(resolved_load: &ResolvedLoad, args: &BenchArgs) -> Result<(), UsageError> {
+    let ResolvedLoad { plan, nodes, kill_one, .. } = resolved_load;
     let (nodes, replicas) = (*nodes, plan.replication);
     let ours = |set: &String| OURS.iter().any(|name| set.split('=').next() == Some(name));
     let refuse = |why: &str| Err(UsageError::new(why));
@@ -111,14 +111,14 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
 }
 
 /// Returns the cluster section of the report, or `None` for a single broker.
-pub(super) fn facts(settled: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
-    let generator = &settled.plan.cpus;
+pub(super) fn facts(resolved_load: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
+    let generator = &resolved_load.plan.cpus;
     let pinned: BTreeSet<u32> =
         broker.cores.iter().copied().chain(generator.iter().map(|cpu| *cpu as u32)).collect();
     // An unpinned generator can run on any CPU.
     let cpus = if generator.is_empty() { cpus_of_all } else { pinned.len() as u32 };
-    let replicas = u32::from(settled.plan.replication.unsigned_abs());
-    let brokers = settled.nodes as u32;
+    let replicas = u32::from(resolved_load.plan.replication.unsigned_abs());
+    let brokers = resolved_load.nodes as u32;
     (brokers > 1).then_some(Cluster { brokers, replicas, cpus, replication: None })
 }
 
@@ -160,14 +160,15 @@ fn leads_most(leaders: &[i32]) -> Option<(i32, u32)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::resolve::settle;
+    use super::super::resolve::resolve_load;
     use super::super::workload::parse;
     use super::*;
 
     /// Returns the error from `check` for a workload and `args`, or an empty string if they are valid.
     fn said(load: &str, args: &BenchArgs) -> String {
-        let settled = settle(&parse(load).expect("a workload"), &Default::default(), String::new());
-        check(&settled, args).map_or_else(|why| why.to_string(), |()| String::new())
+        let resolved_load =
+            resolve_load(&parse(load).expect("a workload"), &Default::default(), String::new());
+        check(&resolved_load, args).map_or_else(|why| why.to_string(), |()| String::new())
     }
 
     #[test]

@@ -10,11 +10,11 @@ use std::fs::{File, Permissions, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use deploy::topology::{CpuTopology, parse_cpus};
 use load::cpus::usable_cpus;
 use rustix::fs::{Mode, OFlags};
 
 use super::BenchArgs;
-use crate::topology::{CpuTopology, parse_cpus};
 
 /// The directory of the lock files. It is not `$TMPDIR`, because all users and network namespaces of a machine must
 /// see the same files.

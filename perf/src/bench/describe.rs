@@ -5,25 +5,24 @@ use std::path::Path;
 use client::security::secrets::redacted;
 use load::cpus::usable_cpus;
 use load::plan::{Pace, Plan};
+use report::broker::placement::ProcessPlacement;
+use report::identity;
+use report::run::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
+use text::printable::printable;
+use text::quantity::{DurationArg, Fraction};
+use text::shell::quoted;
+use text::{terminal, units};
 
 use super::BenchArgs;
-use super::quantity::{DurationArg, Fraction};
 use super::resolve::{ResolvedLoad, load_settings};
-use crate::printable::printable;
-use crate::report;
-use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
-use crate::report::identity;
-use crate::report::placement::ProcessPlacement;
-use crate::report::terminal;
-pub use text::shell::quoted;
 
 /// Prints the machine, broker and load to standard error.
-pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
-    let plan = &settled.plan;
+pub(super) fn header(resolved_load: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
+    let plan = &resolved_load.plan;
     eprintln!(
         "ringlog {}  bench \"{}\"",
-        identity::build(),
-        printable(&identity::title(&settled.name, broker))
+        text::version::build(),
+        printable(&identity::title(&resolved_load.name, broker))
     );
     terminal::note(&super::floors::machine_line(machine));
     let cores: std::collections::BTreeSet<_> = broker.cores.iter().collect();
@@ -40,13 +39,13 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     };
     terminal::note(&format!(
         "load    {} · {} · {} · {} · {} · {}{size} · acks={}{way}{} · warm-up {}",
-        pace_label(settled),
-        report::units::bytes(plan.value_bytes_mean() as u64),
+        pace_label(resolved_load),
+        units::bytes(plan.value_bytes_mean() as u64),
         load_settings(plan).linger(),
         load_settings(plan).layout(),
-        report::units::counted(plan.producers as u64, "producer"),
+        units::counted(plan.producers as u64, "producer"),
         consumers_label(plan),
-        super::quantity::AcksArg(plan.acks),
+        crate::quantity::AcksArg(plan.acks),
         load_settings(plan).extras(),
         DurationArg(plan.warm_up),
     ));
@@ -79,7 +78,7 @@ fn generator_label(plan: &Plan) -> String {
 }
 
 fn consumers_label(plan: &Plan) -> String {
-    let counted = |count: usize, noun| report::units::counted(count as u64, noun);
+    let counted = |count: usize, noun| units::counted(count as u64, noun);
     let members = counted(plan.consumers * plan.groups, "consumer");
     if plan.queue.is_some() {
         return format!("{members} in {}", counted(plan.groups, "share group"));
@@ -90,8 +89,8 @@ fn consumers_label(plan: &Plan) -> String {
     format!("{members} in {}{scope} ({} protocol)", counted(plan.groups, "group"), membership.protocol)
 }
 
-fn pace_label(settled: &ResolvedLoad) -> String {
-    let plan = &settled.plan;
+fn pace_label(resolved_load: &ResolvedLoad) -> String {
+    let plan = &resolved_load.plan;
     let load = load_settings(plan);
     match (plan.pace, load.rate_plan) {
         _ if !plan.mode.produces() => plan.mode.to_string(),
@@ -104,16 +103,16 @@ fn pace_label(settled: &ResolvedLoad) -> String {
 }
 
 /// All settings in effect, including the local broker's.
-pub(super) fn settings(settled: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting> {
-    let mut all = settled.settings.clone();
+pub(super) fn settings(resolved_load: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting> {
+    let mut all = resolved_load.settings.clone();
     let derived =
         |name: &str, value: String| Setting { name: name.to_string(), value, origin: Origin::Derived };
-    all.push(derived("load.brokers", settled.plan.brokers.join(",")));
-    if settled.plan.existing_topic {
-        all.push(derived("load.partitions", settled.plan.partitions.to_string()));
+    all.push(derived("load.brokers", resolved_load.plan.brokers.join(",")));
+    if resolved_load.plan.existing_topic {
+        all.push(derived("load.partitions", resolved_load.plan.partitions.to_string()));
     }
-    if !settled.plan.cpus.is_empty() {
-        all.push(derived("load.core", cpu_list(&settled.plan)));
+    if !resolved_load.plan.cpus.is_empty() {
+        all.push(derived("load.core", cpu_list(&resolved_load.plan)));
     }
     for set in args.set.iter().map(|set| redacted(set)) {
         let (name, value) = set.split_once('=').unwrap_or((&set, ""));
@@ -123,14 +122,14 @@ pub(super) fn settings(settled: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting>
 }
 
 /// The command that repeats the run, with every load option spelled out and without secrets.
-pub(super) fn command_line(settled: &ResolvedLoad, args: &BenchArgs) -> String {
+pub(super) fn command_line(resolved_load: &ResolvedLoad, args: &BenchArgs) -> String {
     if args.prepared.is_some() && args.is_local() {
-        return command_line_for_running_brokers(settled, args);
+        return command_line_for_running_brokers(resolved_load, args);
     }
 
-    let mut words = load_args(settled);
-    if settled.plan.existing_topic {
-        push_option(&mut words, "topic", &settled.plan.topic);
+    let mut words = load_args(resolved_load);
+    if resolved_load.plan.existing_topic {
+        push_option(&mut words, "topic", &resolved_load.plan.topic);
     }
     words.extend(local_args(args));
     words.extend(target_args(args));
@@ -149,8 +148,8 @@ fn command_line_for_running_brokers(load: &ResolvedLoad, args: &BenchArgs) -> St
 }
 
 /// Every load option except `--topic`, as unquoted arguments.
-pub(super) fn load_args(settled: &ResolvedLoad) -> Vec<String> {
-    args_from(settled, |origin| origin != Origin::Derived)
+pub(super) fn load_args(resolved_load: &ResolvedLoad) -> Vec<String> {
+    args_from(resolved_load, |origin| origin != Origin::Derived)
 }
 
 /// The load options whose origin `is_wanted`, except `--topic`, as unquoted arguments.
@@ -177,7 +176,7 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
     }
     // Include `--data` only if it lists several disks, because their number affects the result. A single path is
     // specific to this host.
-    if crate::default_dirs::split(&args.data).len() > 1 {
+    if text::default_dirs::split(&args.data).len() > 1 {
         push_each(&mut words, "data", [path_text(&args.data)]);
     }
     // The CPUs of a comparison's brokers on SSH hosts have no flag.
@@ -242,7 +241,7 @@ mod tests {
     fn resolved<'a>(words: impl Iterator<Item = &'a str>) -> (ResolvedLoad, BenchArgs) {
         let args = Bench::parse(std::iter::once("bench").chain(words)).expect("valid arguments").args;
         let file = workload::of(&args).expect("a valid workload");
-        (resolve::settle(&args.knobs, &file, "generated".to_string()), args)
+        (resolve::resolve_load(&args.load_options, &file, "generated".to_string()), args)
     }
 
     #[test]

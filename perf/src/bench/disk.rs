@@ -6,14 +6,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use deploy::scratch::MARGIN_BYTES;
 use load::plan::{Pace, Plan};
 use rustix::fs::{statfs, statvfs};
+use text::quantity::Bytes;
+use text::{terminal, units};
 
 use super::BenchArgs;
-use super::quantity::Bytes;
 use super::resolve::ResolvedLoad;
-use crate::report::{terminal, units};
-use crate::scratch::MARGIN_BYTES;
 
 /// The magic numbers of tmpfs and ramfs, from linux/magic.h.
 const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
@@ -72,25 +72,26 @@ pub(super) struct SpaceGuard<'a> {
 impl SpaceGuard<'_> {
     pub(super) fn of(args: &BenchArgs) -> SpaceGuard<'_> {
         SpaceGuard {
-            dirs: crate::default_dirs::split(&args.data),
+            dirs: text::default_dirs::split(&args.data),
             reserve: args.min_free.map_or(MARGIN_BYTES, |bytes| bytes.0),
         }
     }
 
     /// Refuses a `--preload` or `--bytes` that does not fit, and warns if a fixed rate is likely to fill the disk.
-    pub(super) fn admit(&self, args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<()> {
-        let plan = &settled.plan;
+    pub(super) fn admit(&self, args: &BenchArgs, resolved_load: &ResolvedLoad) -> anyhow::Result<()> {
+        let plan = &resolved_load.plan;
         if limits_retention(plan, &args.set) {
             return self.require(0).map(drop);
         }
-        let budget = args.knobs.bytes.filter(|_| plan.mode.produces()).map_or(0, |bytes| bytes.0);
+        let budget = args.load_options.bytes.filter(|_| plan.mode.produces()).map_or(0, |bytes| bytes.0);
         let spare =
-            self.require(plan.preload_bytes.saturating_add(budget).saturating_mul(settled.copies()))?;
+            self.require(plan.preload_bytes.saturating_add(budget).saturating_mul(resolved_load.copies()))?;
         if let Pace::Open { records_per_s, .. } = plan.pace
             && plan.mode.produces()
             && plan.bytes_max == u64::MAX
         {
-            let seconds = spare as f64 / (records_per_s * plan.record_bytes_mean() * settled.copies() as f64);
+            let seconds =
+                spare as f64 / (records_per_s * plan.record_bytes_mean() * resolved_load.copies() as f64);
             if seconds < (plan.warm_up + plan.duration).as_secs_f64() {
                 terminal::note(&format!(
                     "warning the run may stop for lack of disk space after about {}; bound its data with \
@@ -147,7 +148,7 @@ pub(super) fn cluster_bytes(args: &BenchArgs, plan: &Plan) -> u64 {
             let seconds = (plan.warm_up + plan.duration).as_secs_f64();
             plan.bytes_max.min((records_per_s * plan.record_bytes_mean() * seconds) as u64)
         }
-        _ => args.knobs.bytes.map_or(0, |bytes| bytes.0),
+        _ => args.load_options.bytes.map_or(0, |bytes| bytes.0),
     };
     plan.preload_bytes.saturating_add(produced).saturating_mul(plan.replication.unsigned_abs().into())
 }
@@ -174,11 +175,11 @@ mod tests {
     use crate::bench::{resolve, workload};
 
     fn is_admitted(flags: &str) -> bool {
-        let knobs = workload::parse(flags).unwrap();
-        let settled = resolve::settle(&knobs, &Default::default(), String::new());
-        let args = BenchArgs { knobs, ..BenchArgs::default() };
+        let load_options = workload::parse(flags).unwrap();
+        let resolved_load = resolve::resolve_load(&load_options, &Default::default(), String::new());
+        let args = BenchArgs { load_options, ..BenchArgs::default() };
         SpaceGuard { dirs: vec![Path::new(env!("CARGO_MANIFEST_DIR"))], reserve: 0 }
-            .admit(&args, &settled)
+            .admit(&args, &resolved_load)
             .is_ok()
     }
 

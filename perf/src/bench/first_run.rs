@@ -1,9 +1,9 @@
 //! The exit code of `ringlog` without arguments. CPU steal time does not fail it, because most virtual machines have
 //! some.
 
-use crate::exit;
-use crate::report::json::RunReport;
-use crate::report::validity;
+use report::assess::validity;
+use report::run::document::RunReport;
+use text::exit;
 
 /// Returns the exit code of the first run. `code` is the exit code that `ringlog bench` would have.
 pub(super) fn exit_code(report: &RunReport, code: u8) -> u8 {
@@ -13,9 +13,9 @@ pub(super) fn exit_code(report: &RunReport, code: u8) -> u8 {
 #[cfg(test)]
 mod tests {
     use report::run::cause::InvalidCause;
+    use report::sample;
 
     use super::*;
-    use crate::report::sample;
 
     #[test]
     fn first_run_tolerates_only_steal_time() {

@@ -3,17 +3,19 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use deploy::topology::separate_cpu;
 use load::cpus::usable_cpus;
 use load::floors::budget::Budget;
 use load::floors::cores::Cores;
+use report::folder;
+use report::host::machine;
+use report::run::data::{Floors, FloorsSource};
+use text::exit;
+use text::quantity::Bytes;
+use text::{default_dirs, terminal, units};
 
 use super::disk;
-use super::quantity::Bytes;
 use crate::floors::{self, FloorSession};
-use crate::report::data::{Floors, FloorsSource};
-use crate::report::{folder, machine, terminal, units};
-use crate::topology::separate_cpu;
-use crate::{default_dirs, exit};
 
 /// Arguments of `ringlog bench floors`.
 #[derive(clap::Args, Clone, Debug)]
@@ -110,7 +112,7 @@ fn print(args: &FloorsArgs, measured: &Floors, cores: Cores) {
 }
 
 /// Returns the one-line machine description that is printed above every table.
-pub(super) fn machine_line(machine: &crate::report::data::MachineFingerprint) -> String {
+pub(super) fn machine_line(machine: &report::run::data::MachineFingerprint) -> String {
     format!(
         "host    {} × {} · {} · {} · {} {} · hw-id {}",
         machine.cores,

@@ -6,8 +6,7 @@
 use load::histogram_math;
 use load::interval::{Interval, latency_histogram};
 use load::recorder::Measurements;
-
-use crate::report::validity::RATE_TOLERANCE;
+use report::run::data::RATE_TOLERANCE;
 
 /// Whether latency was steady, and the acknowledged records differ from the `planned` ones by no more than can be in flight.
 pub(super) fn explains_difference(measured: &Measurements, planned: u64) -> bool {

@@ -26,7 +26,7 @@ const USUALLY_SECONDS: [&str; 6] =
 /// Prints the notes for the command line. `bench compare` calls [`print_for_settings`] once it has read its sides.
 pub(super) fn print_for_command_line(bench: &Bench, known: BrokerSettingChecks) {
     let mut vary = None;
-    match &bench.question {
+    match &bench.command {
         None => print_for_settings([&bench.args], known),
         Some(BenchCommand::Search(args)) => print_for_settings([&args.bench], known),
         Some(BenchCommand::Curve(args)) => print_for_settings([&args.bench], known),
@@ -61,7 +61,7 @@ pub(super) fn print_for_settings<'a>(
         .filter(|args| args.brokers.is_empty() && args.broker_binary.is_none() && args.starts_ringlog());
     let names = on_this_build.flat_map(|args| {
         let broker = args.set.iter().filter_map(|setting| setting.split('=').next());
-        broker.chain(args.knobs.topic_config.iter().map(|setting| setting.name.as_str()))
+        broker.chain(args.load_options.topic_config.iter().map(|setting| setting.name.as_str()))
     });
     print_without_effect(names, known);
 }
@@ -153,13 +153,13 @@ fn bare_times(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::resolve::settle;
+    use crate::bench::resolve::resolve_load;
 
     #[test]
     fn a_flag_for_an_unused_feature_gets_a_note() {
         let notes = |line: &str| {
-            let flags = Bench::parse(format!("bench {line}").split(' ')).expect(line).args.knobs;
-            of_unused_flags(&flags, &settle(&flags, &LoadOptions::default(), String::new()).plan).len()
+            let flags = Bench::parse(format!("bench {line}").split(' ')).expect(line).args.load_options;
+            of_unused_flags(&flags, &resolve_load(&flags, &LoadOptions::default(), String::new()).plan).len()
         };
 
         for (flag, feature) in [

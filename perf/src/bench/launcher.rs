@@ -58,7 +58,7 @@ impl ClusterLauncher {
             return Ok(None);
         }
 
-        let tls = args.knobs.tls.or(workload.tls) == Some(true);
+        let tls = args.load_options.tls.or(workload.tls) == Some(true);
         let definition = match &args.prepared {
             Some(prepared) => prepared.package.definition.clone(),
             None if args.is_local() => BrokerDefinition::attached_ringlog(args.broker_binary.as_deref())?,

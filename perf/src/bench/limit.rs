@@ -4,12 +4,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use hdrhistogram::Histogram;
+use report::compare::metric;
+use report::curve::CurveLimit;
+use report::latency::percentile::Percentile;
+use text::quantity::DurationArg;
 
-use super::quantity::DurationArg;
 use super::slo::Slo;
-use crate::compare::metric;
-use crate::report::curve::CurveLimit;
-use crate::report::percentile::Percentile;
 
 /// The value of `--limit`.
 #[derive(Clone, PartialEq, Debug)]

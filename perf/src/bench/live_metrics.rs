@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use http_server::{HttpResponse, Method, StatusCode};
-use load::histogram_math;
 use load::interval::{Counts, latency_histogram};
-use load::{Phase, Progress};
+use load::{Phase, Progress, histogram_math};
+use text::exit::PreconditionError;
 
 use super::progress::phase_name;
-use crate::exit::PreconditionError;
 
 /// The maximum number of connections. Beyond it, the oldest is closed, so that idle clients cannot lock out a
 /// scraper.
@@ -191,8 +190,9 @@ fn histogram_samples(histogram: &Histogram<u64>) -> impl Iterator<Item = (String
 
 #[cfg(test)]
 mod tests {
+    use client::admin;
+
     use super::*;
-    use crate::admin;
 
     #[test]
     fn a_scrape_succeeds_despite_idle_connections_and_has_cumulative_buckets() {
@@ -206,6 +206,6 @@ mod tests {
             assert!(page.contains(&format!("response_seconds_bucket{{le=\"{bound}\"}} {count}\n")), "{page}");
         }
         let in_use = LiveMetrics::listen(&metrics.address.to_string()).unwrap_err();
-        assert_eq!(crate::exit::code(&in_use), crate::exit::PRECONDITION);
+        assert_eq!(crate::exit_code::of_error(&in_use), text::exit::PRECONDITION);
     }
 }

@@ -6,14 +6,12 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use client::group::GroupProtocol;
 use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
 use serde::Deserialize;
+use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg};
 
-use super::quantity::{
-    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, RecordSizes, SettingArg, ThreadsArg,
-    TransactionSizeArg, pairs,
-};
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
-pub use crate::report::data::PACES;
+use crate::quantity::{AcksArg, RatePlan, RecordSizes, ThreadsArg, TransactionSizeArg, pairs};
+pub use report::run::data::PACES;
 
 /// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -381,7 +379,7 @@ mod tests {
     fn kafka_producer_perf_test_options_are_accepted() {
         let line = ["bench", "--throughput", "-1", "--acks", "-1"];
         let matches = LoadOptions::augment_args(Command::new("bench")).get_matches_from(line);
-        let knobs = LoadOptions::from_arg_matches(&matches).expect("knobs");
-        assert_eq!((knobs.rate, knobs.acks), (Some(0.0), "all".parse().ok()));
+        let load_options = LoadOptions::from_arg_matches(&matches).expect("load_options");
+        assert_eq!((load_options.rate, load_options.acks), (Some(0.0), "all".parse().ok()));
     }
 }

@@ -10,6 +10,9 @@ use anyhow::Context;
 use load::interval::Interval;
 use load::{Outcome, PartialRun, Phase, Progress};
 use observe::ClusterObserver;
+use report::run::cause::{EarlyEnd, InvalidCause};
+use report::run::data::{MachineFingerprint, Profile};
+use report::{Run, identity};
 
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
@@ -21,9 +24,6 @@ use super::progress::PhaseDisplay;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
 use super::{BenchArgs, assemble, outcome};
-use crate::report::cause::{EarlyEnd, InvalidCause};
-use crate::report::data::{MachineFingerprint, Profile};
-use crate::report::{Run, identity};
 
 /// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
 /// cannot stall the load. Reports still include them.
@@ -36,7 +36,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy)]
 pub(super) struct Measurement<'a> {
     pub(super) args: &'a BenchArgs,
-    pub(super) settled: &'a ResolvedLoad,
+    pub(super) resolved_load: &'a ResolvedLoad,
     pub(super) role: &'a Role,
     pub(super) machine: &'a MachineFingerprint,
     pub(super) target: &'a Target,
@@ -53,11 +53,12 @@ pub(super) struct Measurement<'a> {
 impl Measurement<'_> {
     /// Runs the load while observing the cluster, and returns the judged report.
     pub(super) fn run(self) -> anyhow::Result<(Run, Outcome)> {
-        let partial = &Mutex::new(PartialRun::new(&self.settled.plan));
+        let partial = &Mutex::new(PartialRun::new(&self.resolved_load.plan));
         let fills_this_disk =
             self.target.running.as_ref().is_some_and(|running| !running.local_pids().is_empty());
         let space = fills_this_disk.then(|| SpaceGuard::of(self.args));
-        let faults = &Mutex::new(FaultInjector::new(&self.args.commands, &self.settled.plan, self.dir)?);
+        let faults =
+            &Mutex::new(FaultInjector::new(&self.args.commands, &self.resolved_load.plan, self.dir)?);
         let mut observer = RunObserver::new(self, faults);
         let mut has_live_page = false;
 
@@ -70,7 +71,7 @@ impl Measurement<'_> {
                 observer.update(&progress);
                 if !has_live_page && report_interval(self.args).is_some() {
                     has_live_page = true;
-                    let title = identity::title(&self.settled.name, &self.target.facts);
+                    let title = identity::title(&self.resolved_load.name, &self.target.facts);
                     self.warn_if_unwritten(render::save::starting_page(self.dir, &title));
                 }
                 observer.report_if_due(partial);
@@ -118,7 +119,7 @@ impl Measurement<'_> {
             let _ = updates.try_send(progress);
         };
         let mut outcome = self.target.supervise(self.args, self.stop, |stop| {
-            self.role.drive(self.args, self.settled, stop, self.owns_topics, &mut on_progress)
+            self.role.drive(self.args, self.resolved_load, stop, self.owns_topics, &mut on_progress)
         })?;
         outcome.failure = shortage.map(Into::into).or(outcome.failure);
         Ok(outcome)
@@ -164,7 +165,7 @@ struct RunObserver<'a> {
 
 impl<'a> RunObserver<'a> {
     fn new(load: Measurement<'a>, faults: &'a Mutex<FaultInjector>) -> RunObserver<'a> {
-        let plan = &load.settled.plan;
+        let plan = &load.resolved_load.plan;
         RunObserver {
             load,
             cluster: ClusterObserver::start(&load.target.cluster, plan, &load.args.ssh.options(), load.stop),
@@ -185,7 +186,7 @@ impl<'a> RunObserver<'a> {
             self.end_phase();
             self.start_phase(progress);
         }
-        if self.load.settled.kill_one {
+        if self.load.resolved_load.kill_one {
             self.killer.look(progress, self.load.target);
         }
         if let Some(display) = &mut self.display {
@@ -226,7 +227,7 @@ impl<'a> RunObserver<'a> {
 
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         run.document.validity.early_end = Some(EarlyEnd::Incomplete);
-        let run = assemble::judged(run, &outcome, &self.load.settled.slos);
+        let run = assemble::judged(run, &outcome, &self.load.resolved_load.slos);
         let Measurement { role, dir, .. } = self.load;
         self.load.warn_if_unwritten(
             render::save::interim_run(&run, dir).and_then(|()| role.save(&run, &outcome, dir)),
@@ -244,25 +245,25 @@ impl<'a> RunObserver<'a> {
         let mut run = self.report(outcome, None);
         self.cluster.add_gaps(&mut run.document);
         failed_commands.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
-        if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
+        if self.load.resolved_load.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
             run.document.validity.add(InvalidCause::Other, reason);
         }
-        assemble::judged(run, outcome, &self.load.settled.slos)
+        assemble::judged(run, outcome, &self.load.resolved_load.slos)
     }
 
     /// Builds a report that has not been judged. `intervals` replaces those of `outcome`.
     fn report(&mut self, outcome: &Outcome, intervals: Option<Vec<Interval>>) -> Run {
         let Measurement { args, machine, target, role, run_id, .. } = self.load;
-        let mut settled = self.load.settled.clone();
-        settled.plan.pace = outcome.pace;
+        let mut resolved_load = self.load.resolved_load.clone();
+        resolved_load.plan.pace = outcome.pace;
 
-        let mut base = assemble::description(args, &settled, machine, target, outcome);
+        let mut base = assemble::description(args, &resolved_load, machine, target, outcome);
         base.run_id = run_id.to_string();
         base.profile.clone_from(&self.profile);
         self.cluster.add_readings(&mut base);
 
-        let mut run = assemble::measured(base, &settled.plan, outcome);
+        let mut run = assemble::measured(base, &resolved_load.plan, outcome);
         if let Some(intervals) = intervals {
             run.intervals = intervals;
         }
@@ -272,7 +273,7 @@ impl<'a> RunObserver<'a> {
         lock(self.faults).annotate(&mut run.document);
 
         // Disk counters cannot tell a bucket from memory.
-        if !settled.plan.preload_remote {
+        if !resolved_load.plan.preload_remote {
             run.document.infer_drain_source();
         }
         run

@@ -4,17 +4,19 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use load::Outcome;
+use render::summary::print_summary;
+use report::broker::attribution::Attribution;
+use report::run::document::RunReport;
+use report::{Run, folder};
+use text::calendar;
+use text::exit::{self, UsageError};
 
 use super::assemble;
 use super::distributed::results::{self, WorkerFile};
 use super::experiment::saved;
 use super::load_options::LoadOptions;
-use super::resolve::settle;
+use super::resolve::resolve_load;
 use super::run::exit_code;
-use crate::exit::{self, UsageError};
-use crate::report::attribution::Attribution;
-use crate::report::json::RunReport;
-use crate::report::{Run, calendar, folder, print_summary};
 
 /// Arguments of `ringlog report merge`.
 #[derive(clap::Args, Clone, Debug)]
@@ -62,13 +64,13 @@ fn merge(files: Vec<WorkerFile>) -> anyhow::Result<(Run, Outcome)> {
     let best = files.iter().min_by_key(|file| (!file.result.finished, file.report.remote.is_none()));
     let best =
         best.context("found no worker.json; pass the --out directories of `ringlog bench --worker`")?;
-    let settled = settle(&best.load.options()?, &LoadOptions::default(), String::new());
+    let resolved_load = resolve_load(&best.load.options()?, &LoadOptions::default(), String::new());
     let attribution = Attribution::merged(files.iter().filter_map(|file| file.report.attribution.as_ref()));
     let base = RunReport { run_id: best.run_id.clone(), attribution, ..best.report.clone() };
     let (summaries, slices): (Vec<_>, Vec<_>) =
         files.into_iter().map(|file| (file.summary, file.result)).unzip();
     let outcome = load::merge(slices)?;
-    let mut run = assemble::measured(base, &settled.plan, &outcome);
+    let mut run = assemble::measured(base, &resolved_load.plan, &outcome);
     results::annotate(&mut run.document, &summaries, outcome.result.slice.count);
-    Ok((assemble::judged(run, &outcome, &settled.slos), outcome))
+    Ok((assemble::judged(run, &outcome, &resolved_load.slos), outcome))
 }

@@ -96,12 +96,11 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, FromArgMatches};
 use client::security::SecurityArgs;
+use deploy::ssh::{HostArgs, MonitoredHost};
+use text::default_dirs;
+use text::quantity::{Bytes, DurationArg};
 
-use crate::default_dirs;
-pub use crate::quantity;
-use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
-pub use describe::quoted as shell_quoted;
 pub use experiment::Variation;
 pub use faults::ScheduledCommand;
 pub(crate) use launcher::PreparedBroker;
@@ -115,7 +114,7 @@ pub use side::BrokerSettingChecks;
 pub struct Bench {
     /// The subcommand. Without one, a single benchmark runs.
     #[command(subcommand)]
-    pub question: Option<BenchCommand>,
+    pub command: Option<BenchCommand>,
     /// Options for a single benchmark.
     #[command(flatten)]
     pub args: BenchArgs,
@@ -172,12 +171,12 @@ impl Bench {
 ///
 /// # Errors
 /// If the benchmark cannot start or its report cannot be written.
-pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
+pub fn run_command(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     input_notes::print_for_command_line(bench, known);
-    match &bench.question {
+    match &bench.command {
         None if workload::asks_for_search(&bench.args)? => {
             let refusal = "--at applies to a single run, but this workload searches for a rate; add --rate";
-            anyhow::ensure!(bench.at.is_empty(), crate::exit::UsageError::new(refusal));
+            anyhow::ensure!(bench.at.is_empty(), text::exit::UsageError::new(refusal));
             sweep::search_for(&bench.args)
         }
         None => run(&BenchArgs { commands: bench.at.clone(), ..bench.args.clone() }),
@@ -190,7 +189,7 @@ pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
         Some(BenchCommand::Versus(args)) => versus::run(args, known),
         Some(BenchCommand::SelfCheck(args)) => self_check::run(args),
         Some(BenchCommand::SshWorker) => ssh_worker::run(),
-        Some(BenchCommand::HostAgent) => crate::deploy::run_agent(),
+        Some(BenchCommand::HostAgent) => deploy::run_agent(),
         Some(BenchCommand::Null(args)) => run(&BenchArgs { null: true, ..(**args).clone() }),
     }
 }
@@ -222,7 +221,7 @@ const NOT_WITH_BROKER_HOSTS: [&str; 12] = [
 pub struct BenchArgs {
     /// Load options.
     #[command(flatten)]
-    pub knobs: load_options::LoadOptions,
+    pub load_options: load_options::LoadOptions,
     /// Built-in workload (see `ringlog bench workloads`), TOML file with this command's flags as keys, or OpenMessaging
     /// Benchmark YAML file
     #[arg(long, value_name = "NAME|FILE")]
@@ -270,7 +269,7 @@ pub struct BenchArgs {
     pub json: bool,
     /// Save an interim report this often, so that a killed run leaves results; 0s disables it [default: 10s]
     #[arg(long, value_name = "TIME", help_heading = "Output")]
-    pub report_interval: Option<quantity::DurationArg>,
+    pub report_interval: Option<DurationArg>,
     /// Serve live figures for Prometheus at /metrics; a port alone listens on 127.0.0.1
     #[arg(long, value_name = "[HOST:]PORT", value_parser = live_metrics::listen_address, help_heading = "Output")]
     pub metrics_listen: Option<String>,
@@ -283,7 +282,7 @@ pub struct BenchArgs {
     pub keep_data: bool,
     /// Stop the run when the local broker's disk has less free space than this [default: 2GiB]
     #[arg(long, value_name = "SIZE", conflicts_with_all = ["brokers", "null"], help_heading = "Local broker")]
-    pub min_free: Option<quantity::Bytes>,
+    pub min_free: Option<Bytes>,
     /// CPUs to divide among the local brokers [default: one CPU each, on a free physical core]
     #[arg(long, value_name = "LIST", help_heading = "Local broker")]
     pub broker_cores: Option<String>,
@@ -324,7 +323,7 @@ pub struct BenchArgs {
         conflicts_with_all = ["brokers", "null"],
         help_heading = "SSH hosts"
     )]
-    pub broker_warmup: Option<quantity::DurationArg>,
+    pub broker_warmup: Option<DurationArg>,
     /// Report the CPU, disk and network use of the SSH hosts that --brokers run on. HOST=PID:DIR also names the broker's
     /// process and data directory
     #[arg(

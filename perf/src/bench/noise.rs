@@ -3,15 +3,16 @@
 
 use std::path::{Path, PathBuf};
 
+use report::assess::validity;
+use report::compare;
+use report::compare::noise::counts;
+use report::run::document::RunReport;
+use text::exit;
+use text::quantity::DurationArg;
+use text::{default_dirs, terminal};
+
 use super::BenchArgs;
 use super::experiment::{self, Experiment};
-use super::quantity::DurationArg;
-use crate::compare;
-use crate::compare::noise::counts;
-use crate::default_dirs;
-use crate::exit;
-use crate::report::json::RunReport;
-use crate::report::{terminal, validity};
 
 /// Minimum number of unusable runs before the command may stop without measuring a noise floor.
 const MISSED_MIN: usize = 2;

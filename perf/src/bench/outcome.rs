@@ -6,18 +6,18 @@ use load::Outcome;
 use load::interval::Counts;
 use load::plan::Plan;
 use load::warm::WarmWindow;
+use report::assess::validity::{is_steal_excessive, was_mostly_idle};
+use report::broker::cluster::{Failover, KilledBroker};
+use report::latency::figures::{Percentiles, Rates};
+use report::run::cause::{EarlyEnd, InvalidCause};
+use report::run::data::{self, CheckVerdict};
+use report::run::document::{Check, RunReport, Transactions, Validity};
+use report::traffic::drain::BacklogDrain;
+use report::traffic::generator::GeneratorThread;
+use report::traffic::groups::ConsumerGroups;
+use report::traffic::send_delay::SendDelay;
 
 use super::in_flight;
-use crate::report::cause::{EarlyEnd, InvalidCause};
-use crate::report::cluster::{Failover, KilledBroker};
-use crate::report::data;
-use crate::report::data::CheckVerdict;
-use crate::report::drain::BacklogDrain;
-use crate::report::generator::GeneratorThread;
-use crate::report::groups::ConsumerGroups;
-use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
-use crate::report::send_delay::SendDelay;
-use crate::report::validity::{is_steal_excessive, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -306,7 +306,7 @@ mod tests {
 
     use super::*;
     use crate::bench::load_options::LoadOptions;
-    use crate::bench::resolve::settle;
+    use crate::bench::resolve::resolve_load;
 
     const MS: u64 = 1_000_000;
 
@@ -314,7 +314,7 @@ mod tests {
     /// acknowledged at the time that `acknowledged_ms` returns.
     fn simulated(due_ms: impl Iterator<Item = u64>, acknowledged_ms: fn(u64) -> u64) -> (Outcome, Plan) {
         let options = LoadOptions { rate: Some(100.0), ..LoadOptions::default() };
-        let plan = settle(&options, &LoadOptions::default(), "t".to_owned()).plan;
+        let plan = resolve_load(&options, &LoadOptions::default(), "t".to_owned()).plan;
         let mut outcome = Outcome { interrupted: false, ..PartialRun::new(&plan).outcome() };
         let mut recorder = Recorder::new(2_000 * MS, 7_000 * MS, Duration::from_secs(1));
         for (due_ns, now_ns) in due_ms.map(|ms| (ms * MS, acknowledged_ms(ms) * MS)) {
@@ -330,7 +330,7 @@ mod tests {
     #[test]
     fn steal_time_on_a_broker_host_invalidates_the_run() {
         let (outcome, plan) = simulated((2_000..7_000).step_by(100), |ms| ms + 40);
-        let mut base = crate::report::sample_distributed::run(7).document;
+        let mut base = report::sample::distributed::run(7).document;
         base.hosts[1].mean.steal_share = 0.05;
         (base.validity.steal_share, base.validity.others_share) = (Some(0.05), None);
         let reasons = crate::bench::assemble::measured(base, &plan, &outcome).document.validity.reasons;
@@ -417,7 +417,7 @@ mod tests {
 
     #[test]
     fn unchecked_records_invalidate_a_whole_run_but_not_one_workers_result() {
-        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        let plan = resolve_load(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
         for (unchecked, all_slices, valid) in [(0, true, true), (7, true, false), (7, false, true)] {
             let mut outcome = Outcome { all_slices, interrupted: false, ..PartialRun::new(&plan).outcome() };
             outcome.measured.counts.records_in = 1;

@@ -5,21 +5,26 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use load::clock;
+use render::compare::writer::TextFormat;
+use render::compare::{overlay, paired};
+use render::page;
+use report::assess::validity;
+use report::compare::overlay::{FailedValue, source_id};
+use report::compare::runs::RunSet;
+use report::compare::source::Source;
+use report::compare::{self, CompareOptions};
+use report::folder;
+use report::host::machine;
+use report::judge::LimitVerdict;
+use text::exit;
+use text::quantity::DurationArg;
+use text::terminal::{self, Screen};
+use text::{calendar, default_dirs, units};
 
 use super::experiment::{self, Experiment, Variation};
-use super::quantity::DurationArg;
 use super::side::{BrokerSettingChecks, SideOverrides};
 use super::{BenchArgs, describe, input_notes};
-use crate::compare::overlay::{FailedValue, source_id};
-use crate::compare::runs::RunSet;
-use crate::compare::source::Source;
-use crate::compare::writer::TextFormat;
-use crate::compare::{self, CompareOptions, overlay_text, text};
-use crate::default_dirs;
-use crate::exit;
-use crate::judge::LimitVerdict;
-use crate::report::terminal::{self, Screen};
-use crate::report::{calendar, folder, machine, page, units, validity};
+use crate::exit_code;
 
 /// Estimated overhead per run in seconds, beyond warm-up and measurement: startup, topic creation, read-back,
 /// shutdown and waiting for an idle disk.
@@ -117,8 +122,8 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
 fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Vec<(String, BenchArgs)>> {
     let mut loads = Vec::new();
     if let Some(vary @ Variation { name, values }) = &args.vary {
-        vary.check_not_fixed(&args.bench.knobs, &args.bench.set)?;
-        vary.check_topic_profiles(&args.bench.knobs)?;
+        vary.check_not_fixed(&args.bench.load_options, &args.bench.set)?;
+        vary.check_topic_profiles(&args.bench.load_options)?;
         let has_flag = match name.as_str() {
             "binary" | "broker-binary" => args.bench.broker_binary.is_some(),
             "broker-cores" | "server.cores" => args.bench.broker_cores.is_some(),
@@ -140,7 +145,7 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
     let any_started = loads.iter().any(|(_, load)| load.brokers.is_empty());
     for (_, load) in &mut loads {
         // Idempotence is the default only for external brokers, but all sides must run the same load.
-        load.knobs.prefer_idempotence = any_external;
+        load.load_options.prefer_idempotence = any_external;
         if any_started && !load.brokers.is_empty() {
             // --set is for the other side's brokers.
             load.set.clear();
@@ -194,13 +199,13 @@ fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[Side
 fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<()> {
     let (mut seconds, mut first_notes) = (0.0, None);
     for (index, variant) in experiment.variants.iter().enumerate() {
-        let plan = variant.session.settle(&variant.knobs, None)?.plan;
+        let plan = variant.session.resolve_load(&variant.load_options, None)?.plan;
         seconds += (*variant.session.broker_warm_up().start() + plan.warm_up + plan.duration).as_secs_f64()
             + AROUND_A_RUN_S;
         terminal::note(&format!("{:<8}{}", source_id(index), variant.label));
 
         // The header of the first run has the notes of the first variant.
-        let notes = input_notes::of_unused_flags(&variant.knobs, &plan);
+        let notes = input_notes::of_unused_flags(&variant.load_options, &plan);
         let in_header = first_notes.get_or_insert_with(|| notes.clone());
         for note in notes.iter().filter(|note| !in_header.contains(note)) {
             terminal::note(&format!("note    {note}"));
@@ -222,7 +227,7 @@ fn judge(
     failures: &[(String, anyhow::Error)],
     out: &Path,
 ) -> anyhow::Result<u8> {
-    let question = CompareOptions {
+    let options = CompareOptions {
         metrics: args.metric.clone(),
         deliberate: true,
         command_line: describe::as_typed(),
@@ -253,15 +258,15 @@ fn judge(
 
     let Some(Variation { name: parameter, .. }) = &args.vary else {
         let (a, b) = (&sets[0], &sets[1]);
-        let document = compare::answer(a, b, &stores, question)?;
+        let document = compare::compare_sets(a, b, &stores, options)?;
         let (json, table) =
-            (serde_json::to_string_pretty(&document)?, text::terminal(&document, Screen::output()));
+            (serde_json::to_string_pretty(&document)?, paired::terminal(&document, Screen::output()));
         publish("comparison.json", json, table, &|here: &Path| page::comparison(&document, a, b, here))?;
         return Ok(document.exit_code());
     };
 
     let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
-    let mut document = compare::compare_sources(&sources, &stores, &question)?;
+    let mut document = compare::compare_sources(&sources, &stores, &options)?;
     // The variants differ on purpose.
     document.warnings.clear();
     let code = sweep_exit_code(sets, failures);
@@ -273,7 +278,7 @@ fn judge(
 
     let (json, notice) =
         (serde_json::to_string_pretty(&document)?, FailedValue::notice(parameter, &document.failures));
-    let table = Screen::output().shown(&overlay_text::render(&document, TextFormat::Plain));
+    let table = Screen::output().shown(&overlay::render(&document, TextFormat::Plain));
     publish("sweep.json", json, table, &|here: &Path| {
         let banner = page::Banner::for_failures(parameter, &document.failures);
         page::sweep_by(&document.metrics, parameter, sets, here, &banner)
@@ -297,8 +302,10 @@ fn judge(
 
 /// A slower value is the result of a sweep, so only a failed value or an SLO fails it. A failed data check comes first.
 fn sweep_exit_code(sets: &[RunSet], failures: &[(String, anyhow::Error)]) -> u8 {
-    let failed =
-        failures.iter().map(|(_, error)| exit::code(error)).min_by_key(|code| *code != exit::DATA_CHECK);
+    let failed = failures
+        .iter()
+        .map(|(_, error)| exit_code::of_error(error))
+        .min_by_key(|code| *code != exit::DATA_CHECK);
     failed
         .or_else(|| sets.iter().map(RunSet::slos_verdict).max().map(report::judge::LimitVerdict::exit_code))
         .unwrap_or(0)

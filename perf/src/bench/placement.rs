@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use deploy::topology::{CpuTopology, numa_node};
 use report::broker::placement::ProcessPlacement;
 use report::run::data::BrokerFacts;
-
-use crate::topology::{CpuTopology, numa_node};
 
 /// Records where the cores of the local Ringlog brokers `pids` are pinned. Their IDs count from 1.
 pub(super) fn add_brokers(facts: &mut BrokerFacts, pids: &[u32]) {

@@ -7,12 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, bail};
+use deploy::process::{last_output_line, signal};
+use report::broker::profile::{HOT_MAX, HotFunction, Profile};
 use rustix::process::Signal;
-
-use crate::exit::PreconditionError;
-use crate::exit::sentence;
-use crate::process::{last_output_line, signal};
-use crate::report::profile::{HOT_MAX, HotFunction, Profile};
+use text::exit::{PreconditionError, sentence};
 
 /// Samples per second of CPU time. The odd value avoids sampling in lockstep with periodic timers.
 const HERTZ: u32 = 97;
@@ -45,14 +43,14 @@ impl Profiler {
                 "--profile needs the program `perf`; on Debian it is in linux-perf"
             ));
         }
-        crate::report::folder::claim(out, FILE).map_err(crate::exit::UsageError::because)?;
+        report::folder::claim(out, FILE).map_err(text::exit::UsageError::because)?;
         Ok(Profiler { out: out.to_path_buf() })
     }
 
     /// Returns a profiler for the run in `dir`, whose page links to the output. Prints a note on failure.
     pub(super) fn for_run(&self, dir: &Path) -> Option<Profiler> {
         if dir != self.out {
-            let claimed = std::fs::create_dir_all(dir).and_then(|()| crate::report::folder::claim(dir, FILE));
+            let claimed = std::fs::create_dir_all(dir).and_then(|()| report::folder::claim(dir, FILE));
             claimed.inspect_err(|e| eprintln!("ringlog: profiling failed: {e}")).ok()?;
         }
         Some(Profiler { out: dir.to_path_buf() })

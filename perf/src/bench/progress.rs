@@ -6,8 +6,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use load::interval::{Counts, latency_histogram};
 use load::{Phase, Progress};
-
-use crate::report::{LiveSample, ProgressLine, quantile};
+use render::live::{LiveSample, ProgressLine};
+use report::latency::quantile;
 
 /// The progress bar appears soon after a phase starts, and then slows down so that each p99 covers more samples.
 const BAR_PERIOD_MIN: Duration = Duration::from_millis(100);

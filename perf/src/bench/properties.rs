@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use load::plan::{DEPTH_MAX, ProducerLimits};
+use text::quantity::{Bytes, DurationArg};
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::quantity::{Bytes, DurationArg};
 
 /// Kafka's default `auto.commit.interval.ms`.
 const AUTO_COMMIT_INTERVAL: DurationArg = DurationArg(Duration::from_secs(5));

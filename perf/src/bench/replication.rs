@@ -7,20 +7,21 @@
 use std::time::Duration;
 
 use load::plan::Pace;
+use report::Run;
+use report::broker::cluster::{Replication, ReplicationRun};
+use report::latency::figures::{Percentiles, Rates};
+use report::run::data::{Interval, Verdict};
+use text::quantity::DurationArg;
+use text::terminal;
 
 use super::load_options::LoadOptions;
-use super::quantity::DurationArg;
 use super::resolve::ResolvedLoad;
 use super::session::BenchSession;
-use crate::report::cluster::{Replication, ReplicationRun};
-use crate::report::data::{Interval, Verdict};
-use crate::report::json::{Percentiles, Rates};
-use crate::report::{Run, terminal};
 
 /// The baseline runs, which use the main run's load with one replica.
 #[derive(Debug)]
 pub(super) struct SingleReplicaBaseline {
-    knobs: LoadOptions,
+    load_options: LoadOptions,
     /// The combined measurements of all baseline runs.
     sum: Interval,
     taken: usize,
@@ -31,9 +32,12 @@ pub(super) struct SingleReplicaBaseline {
 impl SingleReplicaBaseline {
     /// Creates the baseline for a load. Returns `None` if the load does not produce to a replicated topic, or if it
     /// uses `--rate-of-max`, which would give each side a different rate.
-    pub(super) fn beside(settled: &ResolvedLoad, knobs: &LoadOptions) -> Option<SingleReplicaBaseline> {
-        let plan = &settled.plan;
-        if !settled.replicates() || !plan.mode.produces() {
+    pub(super) fn beside(
+        resolved_load: &ResolvedLoad,
+        load_options: &LoadOptions,
+    ) -> Option<SingleReplicaBaseline> {
+        let plan = &resolved_load.plan;
+        if !resolved_load.replicates() || !plan.mode.produces() {
             return None;
         }
         if matches!(plan.pace, Pace::OfMax { .. }) {
@@ -42,13 +46,13 @@ impl SingleReplicaBaseline {
         }
         // Do not halve the duration of a rate plan, because its first half alone would be a different load.
         let halves = if plan.stages.is_empty() { 2 } else { 1 };
-        let knobs = LoadOptions {
+        let load_options = LoadOptions {
             replication_factor: Some(1),
             kill_one: Some(false),
             duration: Some(DurationArg(plan.duration / halves)),
-            ..knobs.clone()
+            ..load_options.clone()
         };
-        Some(SingleReplicaBaseline { knobs, sum: Interval::default(), taken: 0, broken: None })
+        Some(SingleReplicaBaseline { load_options, sum: Interval::default(), taken: 0, broken: None })
     }
 
     /// Performs one baseline run, and writes its report to a subdirectory of the main report.
@@ -56,13 +60,13 @@ impl SingleReplicaBaseline {
         self.taken += 1;
         let name = format!("one-replica-{}", self.taken);
         terminal::note(&format!("run     baseline with one replica ({} of 2)", self.taken));
-        let mut settled = session.settle(&self.knobs, Some(self.taken))?;
-        for (name, value) in &mut settled.plan.topic_configs {
+        let mut resolved_load = session.resolve_load(&self.load_options, Some(self.taken))?;
+        for (name, value) in &mut resolved_load.plan.topic_configs {
             if name == "min.insync.replicas" {
                 *value = "1".to_string();
             }
         }
-        let (run, outcome) = session.measure(&self.knobs, settled, Some(&name))?;
+        let (run, outcome) = session.measure(&self.load_options, resolved_load, Some(&name))?;
         let dir = session.out().join(&name);
         if run.document.verdict == Verdict::DataCheckFailed {
             self.broken = Some(dir.display().to_string());
@@ -98,21 +102,28 @@ fn side(sum: &Interval) -> ReplicationRun {
 
 #[cfg(test)]
 mod tests {
-    use super::super::resolve::settle;
+    use report::sample;
+
+    use super::super::resolve::resolve_load;
     use super::super::workload::parse;
     use super::*;
-    use crate::report::sample;
 
     fn turns(load: &str) -> Option<SingleReplicaBaseline> {
-        let knobs = parse(load).expect("a workload");
-        SingleReplicaBaseline::beside(&settle(&knobs, &LoadOptions::default(), String::new()), &knobs)
+        let load_options = parse(load).expect("a workload");
+        SingleReplicaBaseline::beside(
+            &resolve_load(&load_options, &LoadOptions::default(), String::new()),
+            &load_options,
+        )
     }
 
     #[test]
     fn baseline_runs_only_for_replicated_produce_loads_without_rate_of_max() {
         let turns_of = turns("nodes = 3\nduration = '30s'\nkill-one = true").expect("turns");
-        assert_eq!((turns_of.knobs.replication_factor, turns_of.knobs.kill_one), (Some(1), Some(false)));
-        assert_eq!(turns_of.knobs.duration, Some(DurationArg(Duration::from_secs(15))));
+        assert_eq!(
+            (turns_of.load_options.replication_factor, turns_of.load_options.kill_one),
+            (Some(1), Some(false))
+        );
+        assert_eq!(turns_of.load_options.duration, Some(DurationArg(Duration::from_secs(15))));
         for alone in ["", "nodes = 3\nreplication-factor = 1", "nodes = 3\nmode = 'fetch-hot'"] {
             assert!(turns(alone).is_none(), "{alone}");
         }

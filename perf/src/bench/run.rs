@@ -4,18 +4,18 @@ use std::path::Path;
 
 use anyhow::Context;
 use load::Outcome;
+use render::summary::print_summary;
 use report::Run;
+use report::assess::judgement::RunProblem;
+use report::run::document::RunReport;
+use text::exit::{self, sentence};
 
 use super::replication::SingleReplicaBaseline;
 use super::resolve::ResolvedLoad;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
 use super::{BenchArgs, experiment, faults, first_run, measurement, slo};
-use crate::exit;
-use crate::exit::sentence;
-use crate::report::json::RunReport;
-use crate::report::judgement::RunProblem;
-use crate::report::print_summary;
+use crate::exit_code;
 
 /// Runs a benchmark and returns its exit code.
 ///
@@ -38,7 +38,7 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
     // 1. Resolve the options into a load.
     experiment::check_options_apply(args, &[args])?;
     let mut session = BenchSession::open(args)?;
-    let load = session.settle(&args.knobs, None)?;
+    let load = session.resolve_load(&args.load_options, None)?;
     faults::check(&args.commands, &load.plan, &load.slos)?;
 
     // 2. Deploy the brokers, after measuring the limits of the machine while it is still idle.
@@ -48,7 +48,8 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
     session.header(&load);
 
     // 3. Run the load while observing the cluster. The effect of `--at` would pass for a cost of replication.
-    let mut baseline = SingleReplicaBaseline::beside(&load, &args.knobs).filter(|_| args.commands.is_empty());
+    let mut baseline =
+        SingleReplicaBaseline::beside(&load, &args.load_options).filter(|_| args.commands.is_empty());
     let measured = measure(args, &mut session, &load, floors, baseline.as_mut());
     let stopped = session.stop();
     let (mut run, outcome) = measured?;
@@ -90,7 +91,7 @@ fn measure(
     }
 
     measurement::print_live_page(args, session.out());
-    let (mut run, outcome) = session.measure(&args.knobs, load.clone(), None)?;
+    let (mut run, outcome) = session.measure(&args.load_options, load.clone(), None)?;
     floors.after(args, &mut run.document)?;
 
     if let Some(baseline) = baseline {
@@ -119,7 +120,7 @@ pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
     let judgement = report.judgement();
     match (judgement.exit_code, &outcome.failure) {
         (exit::DATA_CHECK, _) => exit::DATA_CHECK,
-        (_, Some(failure)) => exit::of_load(failure),
+        (_, Some(failure)) => exit_code::of_load(failure),
         _ if outcome.interrupted => exit::INTERRUPTED,
         // A single worker ignores SLOs that it cannot measure alone. `report merge` evaluates them later.
         (exit::SLO, _) if !outcome.all_slices && !judgement.has(RunProblem::SloViolated) => {

@@ -12,13 +12,13 @@ use load::floors::cores::Cores;
 use load::interval::Counts;
 use load::null::{KEEP_BYTES_MAX, NullBroker, Options};
 use load::plan::{Acks, KeySpread, Pace, Plan};
+use report::host::floors::rounded;
+use report::run::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
+use report::run::document::RunReport;
+use text::exit::UsageError;
 
 use super::{BenchArgs, disk};
-use crate::exit::UsageError;
 use crate::floors::{self, FloorSession};
-use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
-use crate::report::floors::rounded;
-use crate::report::json::RunReport;
 
 /// How often the hardware limits are measured: once before the run and once after it.
 const PASSES: u64 = 2;
@@ -46,7 +46,7 @@ pub(super) enum RunFloors {
 
 /// Returns the CPUs of the broker and the generator in this run.
 pub(super) fn cores(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> Cores {
-    let first = |list: &String| crate::topology::parse_cpus(list).first().copied();
+    let first = |list: &String| deploy::topology::parse_cpus(list).first().copied();
     let server = args.broker_cores.as_ref().and_then(first).or(broker_cpus.first().copied());
     Cores { server, client: plan.core() }
 }
@@ -75,7 +75,7 @@ impl RunFloors {
         let usable = usable_cpus();
         let cores = cores(args, plan, if broker_cpus.is_empty() { &usable } else { broker_cpus });
         let (specs, budget) = (floors::for_load(plan), Budget::around_a_run());
-        let [data] = crate::default_dirs::split(&args.data)[..] else {
+        let [data] = text::default_dirs::split(&args.data)[..] else {
             return Err(UsageError::new("--floors measures one disk: give --data a single directory").into());
         };
         std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;

@@ -14,12 +14,21 @@ use client::Client;
 use client::connection_config::ConnectionConfig;
 use client::security::SecurityArgs;
 use client::security::secrets::redacted;
+use deploy::certificate::Certificate;
+use deploy::{BrokerDefinition, Deployment, RunningCluster};
 use load::null::KEEP_BYTES_MAX;
 use load::plan::Payload;
 use load::warm::WarmWindow;
 use load::{Outcome, clock, provision};
 use report::broker::warm_up::is_cold_jvm;
+use report::host::machine;
+use report::latency::figures::Rates;
+use report::run::data::MachineFingerprint;
+use report::{Run, folder};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use text::exit;
+use text::quantity::{Bytes, DurationArg};
+use text::{calendar, terminal};
 
 use super::cpu_claims::CpuClaims;
 use super::distributed::Role;
@@ -30,16 +39,10 @@ use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
 use super::profile::Profiler;
-use super::quantity::{Bytes, DurationArg, RatePlan};
-use super::resolve::{ResolvedLoad, settle};
+use super::resolve::{ResolvedLoad, resolve_load};
 use super::target::Target;
 use super::{BenchArgs, client_config, cluster, describe, disk, run_floors, workload};
-use crate::certificate::Certificate;
-use crate::deploy::{BrokerDefinition, Deployment, RunningCluster};
-use crate::exit;
-use crate::report::data::MachineFingerprint;
-use crate::report::json::Rates;
-use crate::report::{Run, calendar, folder, machine, terminal};
+use crate::quantity::RatePlan;
 
 /// Maximum size of the file that supplies record values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
@@ -101,7 +104,7 @@ impl BenchSession {
             );
         }
         let (security, access) = client_security(&args, &file)?;
-        let machine = machine::fingerprint(crate::default_dirs::split(&args.data)[0]);
+        let machine = machine::fingerprint(text::default_dirs::split(&args.data)[0]);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
         let metrics = args.metrics_listen.as_deref().map(LiveMetrics::listen).transpose()?;
         let out = folder::create(args.out.as_deref(), &run_id)?;
@@ -122,7 +125,7 @@ impl BenchSession {
             machine,
             run_id,
             out,
-            stop: crate::stop::on_signal_or_hangup()?,
+            stop: text::stop::on_signal_or_hangup()?,
             target: None,
             launcher,
             security,
@@ -141,14 +144,18 @@ impl BenchSession {
 
     /// Resolves and validates one load, and reserves CPUs for it. `step` makes its topic name unique within the
     /// session.
-    pub(super) fn settle(&self, knobs: &LoadOptions, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
-        self.settle_workload(knobs, &self.file, step)
+    pub(super) fn resolve_load(
+        &self,
+        load_options: &LoadOptions,
+        step: Option<usize>,
+    ) -> anyhow::Result<ResolvedLoad> {
+        self.resolve_workload(load_options, &self.file, step)
     }
 
-    /// Like [`BenchSession::settle`], for another workload than the session's.
-    pub(super) fn settle_workload(
+    /// Like [`BenchSession::resolve_load`], for another workload than the session's.
+    pub(super) fn resolve_workload(
         &self,
-        knobs: &LoadOptions,
+        load_options: &LoadOptions,
         file: &LoadOptions,
         step: Option<usize>,
     ) -> anyhow::Result<ResolvedLoad> {
@@ -158,8 +165,8 @@ impl BenchSession {
         let step = step.map(|n| format!("-{n}")).unwrap_or_default();
         // Include the PID, because two runs may start in the same second.
         let topic = format!("ringlog-bench-{}-{}{step}", self.run_id, std::process::id());
-        let mut settled = settle(knobs, file, topic);
-        let plan = &mut settled.plan;
+        let mut resolved_load = resolve_load(load_options, file, topic);
+        let plan = &mut resolved_load.plan;
         if self.args.null {
             // Disable the read-back, catch-up consumers and groups, because the null broker keeps only recent records
             // and has no group coordinator.
@@ -174,50 +181,50 @@ impl BenchSession {
         plan.read_back &= !self.args.no_read_back;
         plan.brokers.clone_from(&self.args.brokers);
         plan.access = self.access.clone();
-        if let Some(file) = &settled.payload_file {
+        if let Some(file) = &resolved_load.payload_file {
             plan.payload = payload(file)?;
         }
-        if let (Some(file), Some(rule)) = (&settled.warm_like, &mut plan.warm_rule) {
+        if let (Some(file), Some(rule)) = (&resolved_load.warm_like, &mut plan.warm_rule) {
             rule.before = Some(self.warm_reference.get().map_or_else(|| measured_before(file), Ok)?);
             self.warm_reference.set(rule.before);
         }
-        self.role.adjust(&mut settled)?;
-        settled.plan.check().map_err(exit::UsageError::because)?;
-        cluster::check(&settled, &self.args)?;
-        if settled.plan.existing_topic {
-            let plan = &mut settled.plan;
+        self.role.adjust(&mut resolved_load)?;
+        resolved_load.plan.check().map_err(exit::UsageError::because)?;
+        cluster::check(&resolved_load, &self.args)?;
+        if resolved_load.plan.existing_topic {
+            let plan = &mut resolved_load.plan;
             let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
             plan.partitions = provision::existing_partitions(&mut client, &plan.topic_names())?;
         }
         if !self.role.is_coordinator() {
-            self.place_generator(&mut settled);
+            self.place_generator(&mut resolved_load);
         }
-        Ok(settled)
+        Ok(resolved_load)
     }
 
-    fn place_generator(&self, settled: &mut ResolvedLoad) {
-        let plan = &mut settled.plan;
-        if settled.threads_auto {
-            plan.threads = self.cpus.auto_threads(&self.args, settled.nodes, plan.useful_threads());
+    fn place_generator(&self, resolved_load: &mut ResolvedLoad) {
+        let plan = &mut resolved_load.plan;
+        if resolved_load.threads_auto {
+            plan.threads = self.cpus.auto_threads(&self.args, resolved_load.nodes, plan.useful_threads());
         }
-        let cpus = self.cpus.place(&self.args, settled.nodes, plan.threads).generator;
+        let cpus = self.cpus.place(&self.args, resolved_load.nodes, plan.threads).generator;
         // Leave the threads unpinned if there are too few CPUs, because the kernel then balances them better than a
         // fixed assignment.
         plan.cpus = if cpus.len() == plan.threads { cpus } else { Vec::new() };
     }
 
     /// Returns the CPUs reserved for local brokers.
-    pub(super) fn broker_cpus(&self, settled: &ResolvedLoad) -> Vec<usize> {
+    pub(super) fn broker_cpus(&self, resolved_load: &ResolvedLoad) -> Vec<usize> {
         if !self.args.is_local() {
             return Vec::new();
         }
-        self.cpus.place(&self.args, settled.nodes, settled.plan.threads).brokers
+        self.cpus.place(&self.args, resolved_load.nodes, resolved_load.plan.threads).brokers
     }
 
     /// Sets the duration and the warm-up, unless flags or the workload specify them.
-    pub(super) fn default_times(&self, knobs: &mut LoadOptions, window: Duration, warm_up: Duration) {
-        knobs.duration = knobs.duration.or(self.file.duration).or(Some(DurationArg(window)));
-        knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
+    pub(super) fn default_times(&self, load_options: &mut LoadOptions, window: Duration, warm_up: Duration) {
+        load_options.duration = load_options.duration.or(self.file.duration).or(Some(DurationArg(window)));
+        load_options.warmup = load_options.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }
 
     /// Returns the rate plan of the workload.
@@ -306,7 +313,7 @@ impl BenchSession {
         }
         options.bytes = Some(Bytes(bytes_max));
 
-        let mut load = settle(&options, &LoadOptions::default(), topic);
+        let mut load = resolve_load(&options, &LoadOptions::default(), topic);
         target.aim(&mut load.plan);
         load.plan.read_back = false;
         if !self.role.is_coordinator() {
@@ -317,7 +324,7 @@ impl BenchSession {
             self.role.drive(&self.args, &load, stop, &AtomicBool::new(false), &mut drop)
         });
         target.check(&self.args)?;
-        crate::stop::check_interrupt(&self.stop)?;
+        text::stop::check_interrupt(&self.stop)?;
         target.delete_topics(&load.plan)?;
 
         let Outcome { failure, measured, .. } = outcome?;
@@ -348,9 +355,9 @@ impl BenchSession {
     }
 
     /// Describes the run on standard error.
-    pub(super) fn header(&self, settled: &ResolvedLoad) {
-        describe::header(settled, &self.machine, &self.target().facts);
-        for note in super::input_notes::of_unused_flags(&self.args.knobs, &settled.plan) {
+    pub(super) fn header(&self, resolved_load: &ResolvedLoad) {
+        describe::header(resolved_load, &self.machine, &self.target().facts);
+        for note in super::input_notes::of_unused_flags(&self.args.load_options, &resolved_load.plan) {
             terminal::note(&format!("note    {note}"));
         }
 
@@ -361,7 +368,7 @@ impl BenchSession {
                 busy.join(",")
             ));
         }
-        if settled.plan.cpus.is_empty() && !self.args.unpinned && !self.role.is_coordinator() {
+        if resolved_load.plan.cpus.is_empty() && !self.args.unpinned && !self.role.is_coordinator() {
             terminal::note("note    too few CPUs are free, so the load generator is not pinned");
         }
         if let Some(metrics) = &self.metrics {
@@ -378,36 +385,41 @@ impl BenchSession {
         &self.run_id
     }
 
-    /// Runs the load `settled`, writes its report and deletes the topics that the load created. `name` selects a
+    /// Runs the load `resolved_load`, writes its report and deletes the topics that the load created. `name` selects a
     /// subfolder for one of several runs. If the deletion fails, [`BenchSession::stop`] returns the error.
     pub(super) fn measure(
         &mut self,
-        knobs: &LoadOptions,
-        settled: ResolvedLoad,
+        load_options: &LoadOptions,
+        resolved_load: ResolvedLoad,
         name: Option<&str>,
     ) -> anyhow::Result<(Run, Outcome)> {
         let (run_id, dir) = match name {
             Some(name) => (format!("{}-{name}", self.run_id), self.out.join(name)),
             None => (self.run_id.clone(), self.out.clone()),
         };
-        self.measure_into(&BenchArgs { knobs: knobs.clone(), ..self.args.clone() }, settled, &run_id, &dir)
+        self.measure_into(
+            &BenchArgs { load_options: load_options.clone(), ..self.args.clone() },
+            resolved_load,
+            &run_id,
+            &dir,
+        )
     }
 
     /// Like [`BenchSession::measure`], with the run's own arguments and directory.
     pub(super) fn measure_into(
         &mut self,
         args: &BenchArgs,
-        mut settled: ResolvedLoad,
+        mut resolved_load: ResolvedLoad,
         run_id: &str,
         dir: &Path,
     ) -> anyhow::Result<(Run, Outcome)> {
         let target = self.target();
-        target.aim(&mut settled.plan);
+        target.aim(&mut resolved_load.plan);
 
         let owns_topics = AtomicBool::new(false);
         let load = Measurement {
             args,
-            settled: &settled,
+            resolved_load: &resolved_load,
             role: &self.role,
             machine: &self.machine,
             target,
@@ -426,7 +438,7 @@ impl BenchSession {
         target.check(&self.args)?;
 
         if owns_topics.load(Ordering::Relaxed)
-            && let Err(error) = target.delete_topics(&settled.plan)
+            && let Err(error) = target.delete_topics(&resolved_load.plan)
         {
             self.left_behind = Some(error);
         }
@@ -459,7 +471,7 @@ fn raise_open_file_limit() {
 
 /// Returns the clients' TLS and SASL options, and the connection settings that result from them.
 fn client_security(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(SecurityArgs, ConnectionConfig)> {
-    let tls = args.knobs.tls.or(file.tls);
+    let tls = args.load_options.tls.or(file.tls);
     let mut security = args.security.clone();
     let mut stand_in = None;
 

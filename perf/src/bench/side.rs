@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::FromArgMatches;
 use client::security::secrets::redacted;
+use deploy::topology::picked_cores;
+use text::exit::UsageError;
+use text::quantity::SettingArg;
 
 use super::BenchArgs;
 use super::experiment::{Parameter, core_count};
 use super::load_options::LoadOptions;
-use super::quantity::SettingArg;
-use crate::exit::UsageError;
-use crate::topology::picked_cores;
 
 /// The name of a side that overrides nothing.
 const PLAIN: &str = "default";
@@ -109,11 +109,11 @@ impl SideOverrides {
         // Topic profiles normally override flags. Remove the keys that this side sets from the profiles, so that its
         // settings apply to every topic.
         let overrides = LoadOptions::from_arg_matches(&matches)?;
-        args.knobs.topic_profile =
-            args.knobs.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
-        args.knobs.override_with(&matches)?;
-        args.knobs.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
-        args.knobs.topic_config.extend(self.topic.iter().cloned());
+        args.load_options.topic_profile =
+            args.load_options.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
+        args.load_options.override_with(&matches)?;
+        args.load_options.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
+        args.load_options.topic_config.extend(self.topic.iter().cloned());
         args.set.extend(self.broker.iter().cloned());
         self.select_brokers(&mut args)?;
         self.select_cores(&mut args)?;
@@ -214,31 +214,40 @@ mod tests {
     #[test]
     fn settings_are_routed_to_the_load_topic_or_broker() {
         let mut load = BenchArgs::default();
-        load.knobs.rate_of_max = "50%".parse().ok();
-        load.knobs.topic_config = vec!["flush.messages=1".parse().expect("a pair")];
+        load.load_options.rate_of_max = "50%".parse().ok();
+        load.load_options.topic_config = vec!["flush.messages=1".parse().expect("a pair")];
         let words = "partitions=60 rate=500 flush.messages=9 log.segment.bytes=1048576";
         let args = side(words).expect("settings").of(&load, KNOWN).expect("a load");
-        assert_eq!((args.knobs.partitions, args.knobs.rate), (Some(60), Some(500.0)));
-        let topic: Vec<String> = args.knobs.topic_config.iter().map(ToString::to_string).collect();
+        assert_eq!((args.load_options.partitions, args.load_options.rate), (Some(60), Some(500.0)));
+        let topic: Vec<String> = args.load_options.topic_config.iter().map(ToString::to_string).collect();
         assert_eq!(
             (topic, args.set),
             (vec!["flush.messages=9".to_string()], vec!["log.segment.bytes=1048576".to_string()])
         );
-        let plan = super::super::resolve::settle(&args.knobs, &LoadOptions::default(), String::new()).plan;
+        let plan =
+            super::super::resolve::resolve_load(&args.load_options, &LoadOptions::default(), String::new())
+                .plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 500.0, .. }), "{:?}", plan.pace);
-        assert_eq!(side(PLAIN).expect("nothing").of(&load, KNOWN).expect("a load").knobs, load.knobs);
+        assert_eq!(
+            side(PLAIN).expect("nothing").of(&load, KNOWN).expect("a load").load_options,
+            load.load_options
+        );
     }
 
     #[test]
     fn a_side_overrides_topic_profiles_that_are_given_as_flags() {
         let mut load = BenchArgs::default();
-        load.knobs.topic_profile = vec!["partitions=3 compression=lz4".parse().expect("a profile")];
+        load.load_options.topic_profile = vec!["partitions=3 compression=lz4".parse().expect("a profile")];
         for (words, partitions, codec) in
             [("partitions=60", 60, "lz4"), ("compression=zstd", 3, "zstd"), (PLAIN, 3, "lz4")]
         {
             let args = side(words).expect("settings").of(&load, KNOWN).expect("a load");
-            let plan =
-                super::super::resolve::settle(&args.knobs, &LoadOptions::default(), String::new()).plan;
+            let plan = super::super::resolve::resolve_load(
+                &args.load_options,
+                &LoadOptions::default(),
+                String::new(),
+            )
+            .plan;
             assert_eq!(plan.total_partitions(), partitions, "{words}");
             assert_eq!(super::super::topic_profile::codec_names(&plan), codec, "{words}");
         }

@@ -9,17 +9,17 @@ use std::sync::LazyLock;
 
 use hdrhistogram::Histogram;
 use load::Outcome;
+use report::Run;
+use report::compare::metric::{self, METRICS};
+use report::judge::{Figure, Limit, LimitVerdict, MetricUnit};
+use report::latency::percentile::Percentile;
+use report::run::data::{CheckVerdict, SloResult};
+use report::traffic::faults::Faults;
+use report::traffic::send_delay::lower_bound_ns;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::workload::nearest;
-use crate::compare::metric::{self, METRICS};
-use crate::judge::{Figure, Limit, LimitVerdict, MetricUnit};
-use crate::report::Run;
-use crate::report::data::{CheckVerdict, SloResult};
-use crate::report::faults::Faults;
-use crate::report::percentile::Percentile;
-use crate::report::send_delay::lower_bound_ns;
 
 static NUMBERS: LazyLock<Vec<String>> = LazyLock::new(report::run::numbers::paths);
 
@@ -209,20 +209,20 @@ fn is_figure(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use load::PartialRun;
+    use report::sample;
 
     use super::*;
     use crate::bench::load_options::LoadOptions;
-    use crate::bench::resolve::settle;
-    use crate::report::sample;
+    use crate::bench::resolve::resolve_load;
 
     fn result(limit: &str, run: &Run) -> SloResult {
-        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        let plan = resolve_load(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
         judge(&[limit.parse().expect("a limit")], run, &PartialRun::new(&plan).outcome()).remove(0)
     }
 
     #[test]
     fn an_unrecovered_fault_never_meets_a_recovery_time_limit() {
-        let mut run = crate::report::sample_distributed::run(1);
+        let mut run = report::sample::distributed::run(1);
         assert!(result("faults.recovery_s < 5s", &run).held);
         let faults = run.document.faults.as_mut().unwrap();
         (faults.recovery_s, faults.commands[0].effect.recovery_s) = (None, None);
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn unacknowledged_records_keep_a_tail_latency_limit_from_being_met() {
-        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        let plan = resolve_load(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
         let (run, mut outcome) = (sample::run(1), PartialRun::new(&plan).outcome());
         outcome.measured.counts.records_in = 1_000;
         let keys =

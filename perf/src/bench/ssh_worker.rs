@@ -9,15 +9,15 @@ use client::Client;
 use client::security::portable::MemoryFiles;
 use load::plan::{Plan, Worker};
 use load::provision;
+use report::host::machine;
 
 use super::BenchArgs;
 use super::distributed::{Job, Uplink, WorkerError, WorkerMessage};
 use super::session::BenchSession;
-use crate::report::machine;
 
 /// Runs one job and returns the exit code. The job's errors go to the coordinator.
 pub(super) fn run() -> anyhow::Result<u8> {
-    let stop = crate::stop::on_signal_or_hangup()?;
+    let stop = text::stop::on_signal_or_hangup()?;
     let uplink = Uplink::open(Arc::clone(&stop))?;
     uplink.send(WorkerMessage::Machine(Box::new(machine::fingerprint(Path::new(".")))));
     let job = uplink.await_job().context("the coordinator sent no valid job")?;
@@ -44,7 +44,7 @@ fn prepare(job: &Job, files: &mut MemoryFiles) -> anyhow::Result<(BenchSession, 
     // A session needs a report folder, although only the coordinator writes a report.
     let out = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut args = BenchArgs {
-        knobs: job.load.options()?,
+        load_options: job.load.options()?,
         brokers: job.brokers.clone(),
         security: job.security.import(files)?,
         out: Some(out.path().to_owned()),
@@ -53,11 +53,11 @@ fn prepare(job: &Job, files: &mut MemoryFiles) -> anyhow::Result<(BenchSession, 
         no_read_back: !job.load.read_back,
         ..BenchArgs::default()
     };
-    args.knobs.payload_file = job.payload.as_ref().map(|payload| files.add(payload)).transpose()?;
+    args.load_options.payload_file = job.payload.as_ref().map(|payload| files.add(payload)).transpose()?;
     args.distributed.worker = Some(job.slice);
     args.distributed.run_id = Some(job.run_id.to_string());
     let session = BenchSession::open(&args)?;
-    let mut plan = session.settle(&args.knobs, None)?.plan;
+    let mut plan = session.resolve_load(&args.load_options, None)?.plan;
     plan.worker = plan.worker.map(|worker| Worker {
         run_id: job.run_id,
         clock_offset_ns: job.clock_offset_ns,

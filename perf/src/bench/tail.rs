@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use load::Outcome;
 use load::cluster_events::{ClusterEvent, ClusterEventKind};
 use load::plan::Plan;
-
-use crate::report::events::{EventKind, TimelineEvent};
-use crate::report::json::{Percentiles, Produce, Rates, RunReport};
-use crate::report::tail::{BrokerLoad, ConsumerLag, SlowPartition};
-use crate::report::units;
+use report::latency::figures::{Percentiles, Produce, Rates};
+use report::run::document::RunReport;
+use report::traffic::events::{EventKind, TimelineEvent};
+use report::traffic::tail::{BrokerLoad, ConsumerLag, SlowPartition};
+use text::units;
 
 /// The number of slowest partitions to report. It is enough to show whether they share a broker or a topic.
 const SLOWEST_PARTITIONS: usize = 10;

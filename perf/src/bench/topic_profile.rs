@@ -7,9 +7,10 @@ use std::sync::Arc;
 use load::plan::Plan;
 use load::profile::{Distribution, TopicProfile, TopicProfiles};
 use serde::Deserialize;
+use text::quantity::{CodecArg, Fraction};
 
 use super::load_options::LoadOptions;
-use super::quantity::{CodecArg, Fraction, RecordSizes};
+use crate::quantity::RecordSizes;
 
 /// The options of one topic. An absent key takes the value of the load option with the same name.
 #[derive(Deserialize, Clone, Debug, Default, PartialEq)]
@@ -157,7 +158,7 @@ mod tests {
     use load::plan::Pace;
 
     use crate::bench::describe::load_args;
-    use crate::bench::resolve::{ResolvedLoad, load_settings, settle};
+    use crate::bench::resolve::{ResolvedLoad, load_settings, resolve_load};
     use crate::bench::{Bench, workload};
 
     const FILE: &str = "mb-rate = 1
@@ -177,8 +178,8 @@ mod tests {
         record-size = 500";
 
     fn resolved<'a>(flags: impl IntoIterator<Item = &'a str>, file: &str) -> ResolvedLoad {
-        let flags = Bench::parse(["bench"].into_iter().chain(flags)).unwrap().args.knobs;
-        settle(&flags, &workload::parse(file).unwrap(), "t".to_owned())
+        let flags = Bench::parse(["bench"].into_iter().chain(flags)).unwrap().args.load_options;
+        resolve_load(&flags, &workload::parse(file).unwrap(), "t".to_owned())
     }
 
     #[test]
@@ -208,7 +209,7 @@ mod tests {
     fn client_properties_override_every_profile() {
         let mut file = workload::parse(FILE).unwrap();
         file.properties = Some(Box::new(workload::parse("compression = 'gzip'").unwrap()));
-        let plan = settle(&Default::default(), &file, "t".to_owned()).plan;
+        let plan = resolve_load(&Default::default(), &file, "t".to_owned()).plan;
         assert_eq!(load_settings(&plan).compression, "gzip");
     }
 

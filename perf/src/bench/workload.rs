@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::{Args, Command};
+use text::exit::UsageError;
 
 use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
 use super::{BenchArgs, builtin, client_config, input_notes, omb};
-use crate::exit::UsageError;
 
 /// Maximum size of a workload file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -32,13 +32,13 @@ pub(crate) fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<S
         None if !path.exists() => return Err(unknown(path).into()),
         _ => text::input::read(path, FILE_BYTES_MAX).context("workload").map_err(UsageError::because)?,
     };
-    let mut knobs =
+    let mut load_options =
         parse(&text).with_context(|| format!("workload {}", path.display())).map_err(UsageError::because)?;
-    if knobs.name.is_none() {
-        knobs.name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
+    if load_options.name.is_none() {
+        load_options.name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     }
-    knobs.approximations = approximations(&text);
-    Ok((knobs, input_notes::of_workload(&text)))
+    load_options.approximations = approximations(&text);
+    Ok((load_options, input_notes::of_workload(&text)))
 }
 
 /// Reads the list of approximations from the comment that `bench capture` writes.
@@ -85,7 +85,7 @@ pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
 /// Reads the workload of a benchmark, adapts it to the target and prints a note for each deviation from the file.
 pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     let mut file = read_any_format(args)?;
-    let flags = &args.knobs;
+    let flags = &args.load_options;
     // Prefer idempotent producers on an external cluster, because its leaders can change at any time and only
     // idempotent producers retry.
     file.prefer_idempotence |= !args.is_local();
@@ -122,7 +122,7 @@ pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::
 }
 
 fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), UsageError> {
-    let flags = &args.knobs;
+    let flags = &args.load_options;
     let count =
         if flags.topic_profile.is_empty() { file.topic_profile.len() } else { flags.topic_profile.len() };
     if count == 0 {
@@ -146,10 +146,10 @@ fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), 
 }
 
 fn check_existing_topic(args: &BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {
-    if args.brokers.is_empty() || (args.knobs.topic.is_none() && file.topic.is_none()) {
+    if args.brokers.is_empty() || (args.load_options.topic.is_none() && file.topic.is_none()) {
         return Err(UsageError::new("--existing-topic requires --brokers and --topic NAME"));
     }
-    if let Some(flag) = topic_creation_options(&args.knobs).first() {
+    if let Some(flag) = topic_creation_options(&args.load_options).first() {
         return Err(UsageError::new(format!("--existing-topic never changes the topic; remove --{flag}")));
     }
     let ignored = topic_creation_options(file).join(", ");
@@ -172,23 +172,23 @@ fn topic_creation_options(options: &LoadOptions) -> Vec<&'static str> {
 }
 
 fn read_omb(path: &Path, args: &BenchArgs) -> Result<omb::Omb, UsageError> {
-    let own_brokers = i16::try_from(args.knobs.nodes.unwrap_or(1).max(args.ssh.broker_hosts.len()))
+    let own_brokers = i16::try_from(args.load_options.nodes.unwrap_or(1).max(args.ssh.broker_hosts.len()))
         .ok()
         .filter(|_| args.brokers.is_empty());
-    let replicas_max = args.knobs.replication_factor.filter(|replicas| *replicas > 0).or(own_brokers);
+    let replicas_max = args.load_options.replication_factor.filter(|replicas| *replicas > 0).or(own_brokers);
 
     let omb = omb::read(path, args.driver.as_deref(), replicas_max).map_err(UsageError::because)?;
-    omb.check_payload(&args.knobs).map_err(UsageError::because)?;
+    omb.check_payload(&args.load_options).map_err(UsageError::because)?;
     Ok(omb)
 }
 
 fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     match (&args.workload, &args.driver) {
         (None, _) => Ok(LoadOptions::default()),
-        (Some(path), _) if omb::is_omb(path) => {
+        (Some(path), _) if text::input::is_yaml(path) => {
             let omb = read_omb(path, args)?;
             omb.notes.iter().for_each(|note| eprintln!("note    {note}"));
-            Ok(omb.knobs)
+            Ok(omb.load_options)
         }
         (Some(_), Some(driver)) => {
             bail!(UsageError::new(format!(
@@ -206,8 +206,10 @@ fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
 
 /// Returns whether an OMB workload requests a search for the highest sustainable rate, and no flag overrides it.
 pub(super) fn asks_for_search(args: &BenchArgs) -> anyhow::Result<bool> {
-    let Some(path) = args.workload.as_deref().filter(|path| omb::is_omb(path)) else { return Ok(false) };
-    let paced = args.knobs.is_paced() || args.knobs.depth.is_some();
+    let Some(path) = args.workload.as_deref().filter(|path| text::input::is_yaml(path)) else {
+        return Ok(false);
+    };
+    let paced = args.load_options.is_paced() || args.load_options.depth.is_some();
     let omb = read_omb(path, args)?;
     Ok(omb.search && !paced)
 }
@@ -265,12 +267,16 @@ mod tests {
 
     #[test]
     fn topic_and_broker_settings_are_parsed_from_tables() {
-        let knobs = parse(
+        let load_options = parse(
             "[topic-config]\n'retention.bytes' = 1000\n'cleanup.policy' = 'delete'\n[broker-config]\n'a.b' = true",
         );
-        let knobs = knobs.expect("a workload");
-        let text: Vec<String> =
-            knobs.topic_config.iter().chain(&knobs.broker_config).map(ToString::to_string).collect();
+        let load_options = load_options.expect("a workload");
+        let text: Vec<String> = load_options
+            .topic_config
+            .iter()
+            .chain(&load_options.broker_config)
+            .map(ToString::to_string)
+            .collect();
         assert_eq!(text, ["cleanup.policy=delete", "retention.bytes=1000", "a.b=true"]);
     }
 

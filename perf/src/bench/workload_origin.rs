@@ -6,12 +6,12 @@ use report::run::data::{Origin, PACES, Setting};
 
 use super::builtin;
 use super::load_options::LoadOptions;
-use super::resolve::settle;
+use super::resolve::resolve_load;
 
 /// The built-in workload that a run with these `settings` used. An edited copy keeps the name, so the options are compared too.
 pub(super) fn unedited_builtin(workload: &str, settings: &[Setting]) -> Option<&'static str> {
     let (name, text) = builtin::workload(Path::new(workload))?;
-    let original = settle(&LoadOptions::default(), &toml::from_str(text).ok()?, String::new()).settings;
+    let original = resolve_load(&LoadOptions::default(), &toml::from_str(text).ok()?, String::new()).settings;
     let is_missing = |setting: &Setting, from: &[Setting]| {
         setting.origin == Origin::Workload
             && !from.iter().any(|other| other.name == setting.name && other.value == setting.value)
@@ -39,7 +39,7 @@ mod tests {
         let suggested = |flags: &str, edit: fn(&mut LoadOptions)| {
             let mut file: LoadOptions = toml::from_str(text).unwrap();
             edit(&mut file);
-            let load = settle(&toml::from_str(flags).unwrap(), &file, String::new());
+            let load = resolve_load(&toml::from_str(flags).unwrap(), &file, String::new());
             let mut document = sample::run(7).document;
             document.command_line = format!("ringlog bench --partitions {}", load.plan.partitions);
             document.builtin_workload = unedited_builtin(&load.name, &load.settings).map(str::to_string);

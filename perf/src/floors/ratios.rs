@@ -10,9 +10,10 @@
 //! Latency is bounded by the faster of two echo servers, one that sleeps and one that busy-polls. Both are trivial
 //! programs. Throughput is bounded by the lowest limit.
 
-use crate::report::data::{Arrivals, DurabilityMode, Floor, FloorRatio, FloorUnit, Floors};
-use crate::report::floors::rounded;
-use crate::report::json::{Percentiles, RunReport};
+use report::host::floors::rounded;
+use report::latency::figures::Percentiles;
+use report::run::data::{Arrivals, DurabilityMode, Floor, FloorRatio, FloorUnit, Floors};
+use report::run::document::RunReport;
 
 /// A hardware limit on one metric: its description, the IDs of the tests that it is derived from, and its value.
 type Limit = (String, Vec<String>, f64);
@@ -143,8 +144,9 @@ fn consumed(run: &RunReport, floors: &Floors, found: &mut Vec<FloorRatio>) {
 
 #[cfg(test)]
 mod tests {
+    use report::sample;
+
     use super::*;
-    use crate::report::sample;
 
     fn row(id: &str, unit: FloorUnit, value: f64) -> Floor {
         let mut row = sample::run(1).document.floors.expect("sample floors").rows.remove(1);

@@ -13,12 +13,12 @@ use load::floors::network::{round_trip, stream};
 use load::floors::processor::process;
 use load::floors::sample::Sample;
 use load::floors::scratch::{FileAllocation, Scratch};
+use report::host::floors::rounded;
+use report::latency::figures::Percentiles;
+use report::run::data::{Floor, FloorUnit, Floors, FloorsSource};
+use text::default_dirs::create_unique_dir;
 
 use super::spec::{FloorSpec, Kind};
-use crate::default_dirs::create_unique_dir;
-use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource};
-use crate::report::floors::rounded;
-use crate::report::json::Percentiles;
 
 /// Returns the maximum disk space that `passes` passes over `specs` need.
 #[must_use]

@@ -6,9 +6,8 @@ use load::floors::network::{Direction, Wait};
 use load::floors::processor::CpuOperation;
 use load::floors::scratch::FileAllocation;
 use load::plan::{Mode, Pace, Plan};
-
-use crate::report::data::{FloorGroup, FloorUnit};
-use crate::report::units;
+use report::run::data::{FloorGroup, FloorUnit};
+use text::units;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

@@ -1,8 +1,8 @@
 //! Formats the hardware test results for a terminal.
 
-use crate::layout::TableLayout;
-use crate::report::data::{Floor, FloorGroup, FloorUnit, Floors};
-use crate::report::units;
+use report::run::data::{Floor, FloorGroup, FloorUnit, Floors};
+use text::layout::TableLayout;
+use text::units;
 
 /// The headings of the columns that follow the group and the test.
 const HEADINGS: [&str; 8] = ["", "p50", "p90", "p99", "p99.9", "p99.99", "max", "(µs)"];
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn table_lists_every_test_under_its_group() {
-        let floors = crate::report::sample::run(1).document.floors.expect("sample floors");
+        let floors = report::sample::run(1).document.floors.expect("sample floors");
         let text = table(&floors);
         assert_eq!(text.lines().count(), floors.rows.len() + 4);
         assert!(text.contains("3,410 MB/s") && text.contains("p99.99/p50 4.20"), "{text}");

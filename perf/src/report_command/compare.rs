@@ -73,7 +73,7 @@ pub(super) fn run(args: &CompareArgs) -> anyhow::Result<u8> {
     else {
         return show_overlay(args, &sources, &compare::compare_sources(&sources, &stores, &options)?);
     };
-    let document = match compare::answer(a, b, &stores, options) {
+    let document = match compare::compare_sets(a, b, &stores, options) {
         Err(error)
             if matches!(error.downcast_ref(), Some(CompareError::Unlike(_) | CompareError::Broken(_))) =>
         {

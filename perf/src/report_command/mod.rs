@@ -9,13 +9,13 @@ mod page;
 mod trend;
 
 use clap::{Args, Subcommand};
-
-use crate::bench::merge::{self, MergeArgs};
 use compare::CompareArgs;
 use index::IndexArgs;
 use noise::NoiseArgs;
 use page::PageArgs;
 use trend::TrendArgs;
+
+use crate::bench::merge::{self, MergeArgs};
 
 /// Arguments of `ringlog report`.
 #[derive(Args, Clone, Debug)]

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use client::address::broker_address;
 use client::security::secrets::redacted;
+use deploy::ssh::{HostArgs, MonitoredHost};
+use deploy::topology::{self, CpuTopology};
+use text::default_dirs;
+use text::quantity::{DurationArg, SettingArg};
+use text::shell::quoted;
 
 use super::client_settings::TypedClientSettings;
-use crate::bench::quantity::{DurationArg, SettingArg};
-use crate::bench::{Variation, load_options, shell_quoted};
-use crate::ssh::{HostArgs, MonitoredHost};
-use crate::topology::CpuTopology;
-use crate::{default_dirs, topology};
+use crate::bench::{Variation, load_options};
 
 const LOCAL: &str = "Brokers on this machine";
 const EXISTING: &str = "Existing clusters";
@@ -228,7 +229,7 @@ impl VersusArgs {
         }
         words.extend(switches.iter().filter(|(_, is_given)| *is_given).map(|(flag, _)| flag.to_string()));
         words.extend_from_slice(&self.load_flags);
-        texts(words.iter().map(|word| shell_quoted(&redacted(word)))).join(" ")
+        texts(words.iter().map(|word| quoted(&redacted(word)))).join(" ")
     }
 
     /// Parses the words that follow `ringlog bench versus`.

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use report::versus::document::Side;
+use text::exit::UsageError;
 
 use super::args::VersusArgs;
-use super::document::Side;
 use super::loads::{BrokerLoad, ResolvedRow, RowResolver};
 use super::options::override_load;
 use super::suite::{Row, Suite};
@@ -14,7 +15,6 @@ use super::system::{self, Systems};
 use super::workload_rows;
 use crate::bench::experiment::Parameter;
 use crate::bench::load_options::LoadOptions;
-use crate::exit::UsageError;
 
 /// A validated comparison.
 #[derive(Debug)]
@@ -140,8 +140,10 @@ impl ComparisonPlan {
 
 #[cfg(test)]
 mod tests {
+    use text::exit;
+
     use super::*;
-    use crate::exit;
+    use crate::exit_code;
 
     fn with_file(line: &str, text: &str) -> anyhow::Result<ComparisonPlan> {
         let dir = tempfile::tempdir().unwrap();
@@ -226,7 +228,7 @@ mod tests {
     #[test]
     fn redpanda_must_be_an_existing_cluster() {
         let error = ComparisonPlan::parse("redpanda").unwrap_err();
-        assert_eq!(exit::code(&error), exit::USAGE);
+        assert_eq!(exit_code::of_error(&error), exit::USAGE);
         assert!(error.to_string().contains("existing cluster"), "{error}");
     }
 
@@ -301,7 +303,7 @@ mod tests {
             ("-- --existing-topic", "its own topics"),
         ] {
             let error = ComparisonPlan::parse(&format!("kafka {line}")).unwrap_err();
-            assert_eq!(exit::code(&error), exit::USAGE, "{line}");
+            assert_eq!(exit_code::of_error(&error), exit::USAGE, "{line}");
             assert!(exit::sentence(&error).contains(expected), "{line}: {error:#}");
         }
     }

@@ -1,9 +1,10 @@
 //! Labels a row with the durability that its brokers reported. A broker may accept a mode's topic settings without
 //! applying them.
 
-use super::document::{RowDocument, Side, SideDocument};
+use report::run::data::DurabilityMode;
+use report::versus::document::{RowDocument, Side, SideDocument};
+
 use super::loads::ResolvedRow;
-use crate::report::data::DurabilityMode;
 
 /// The words with which a row's title states whether Ringlog and the other broker flush.
 pub(super) fn in_title(ours: Option<bool>, theirs: Option<bool>) -> &'static str {

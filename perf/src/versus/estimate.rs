@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use load::CALIBRATION;
 use load::plan::Pace;
+use report::versus::document::{Side, SlotTime};
 
-use super::document::{Side, SlotTime};
 use super::loads::BrokerLoad;
 use super::schedule::ScheduledRun;
 use super::suite::Kind;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use report::RunReport;
+use report::versus::document::{ResultDocument, SlotDocument};
 pub(super) use report::versus::result::result;
 use serde_json::json;
 
-use super::document::{ResultDocument, SlotDocument};
 use super::footprint::Footprint;
 use super::suite::Suite;
 
@@ -45,23 +45,24 @@ fn delivered_mb_per_s(report: &RunReport) -> Option<f64> {
 }
 
 /// Compares each of the named metrics over all pairs.
-pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
-    figures.iter().filter_map(|name| Some(result(name, lab.figure.get(name)?, slots))).collect()
+pub(super) fn results(suite: &Suite, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
+    figures.iter().filter_map(|name| Some(result(name, suite.figure.get(name)?, slots))).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::document::{FAILED, RunConditions, Side};
-    use super::super::fixture::{lab, slot};
+    use report::broker::backlog::BacklogGrowth;
+    use report::compare::metric::MetricSpec;
+    use report::compare::stats::BetterDirection;
+    use report::judge::Reason;
+    use report::latency::figures::Rates;
+    use report::run::data::Arrivals;
+    use report::sample;
+    use report::sample::sweep::SampleSystem;
+    use report::versus::document::{FAILED, RunConditions, Side};
+
+    use super::super::fixture::{slot, suite};
     use super::*;
-    use crate::compare::metric::MetricSpec;
-    use crate::compare::stats::BetterDirection;
-    use crate::judge::Reason;
-    use crate::report::backlog::BacklogGrowth;
-    use crate::report::data::Arrivals;
-    use crate::report::json::Rates;
-    use crate::report::sample;
-    use crate::report::sample_sweep::SampleSystem;
 
     /// Whether latency, CPU time and another figure get a factor if the other side's run at `rate` has `change`.
     fn factors(rate: f64, change: impl FnOnce(&mut RunReport)) -> [bool; 3] {
@@ -70,7 +71,7 @@ mod tests {
         change(&mut report);
         let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
         slots[1].conditions = RunConditions::of(&report);
-        let [latency, other] = ["p99", "share"].map(|name| lab().figure[name].clone());
+        let [latency, other] = ["p99", "share"].map(|name| suite().figure[name].clone());
         let cpu = MetricSpec { path: "broker.cpu_seconds".to_string(), ..other.clone() };
         [latency, cpu, other].map(|figure| result("p99", &figure, &slots).no_factor.is_none())
     }
@@ -102,7 +103,7 @@ mod tests {
             assert_eq!(report.saturation(), None);
             let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
             slots[1].conditions = RunConditions::of(&report);
-            assert_eq!(result("p99", &lab().figure["p99"], &slots).no_factor_reason, Some(reason));
+            assert_eq!(result("p99", &suite().figure["p99"], &slots).no_factor_reason, Some(reason));
         }
     }
 
@@ -111,7 +112,7 @@ mod tests {
         for lagging in 0..2 {
             let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
             slots[lagging].conditions.replicas_behind = Some("left the ISR".to_string());
-            let reasons = ["p99", "share"].map(|name| result(name, &lab().figure[name], &slots).no_factor);
+            let reasons = ["p99", "share"].map(|name| result(name, &suite().figure[name], &slots).no_factor);
             assert_eq!(reasons, [Some("replicas fell behind".to_string()), None]);
         }
     }
@@ -125,11 +126,11 @@ mod tests {
                 .flat_map(|pair| [slot(pair, Side::Ours, 1.0), slot(pair, Side::Theirs, 2.0)])
                 .collect();
             spoil(&mut slots[1]);
-            let found = result("share", &lab().figure["share"], &slots);
+            let found = result("share", &suite().figure["share"], &slots);
             assert_eq!(found.no_factor, None);
 
             spoil(&mut slots[2]);
-            assert!(result("share", &lab().figure["share"], &slots).no_factor.is_some());
+            assert!(result("share", &suite().figure["share"], &slots).no_factor.is_some());
         }
     }
 
@@ -142,14 +143,14 @@ mod tests {
             ("fetch_us.p99", 200.0, true),
         ] {
             slots[0].conditions.clock_error_us = Some(error_us);
-            let figure = MetricSpec { path: path.to_string(), ..lab().figure["p99"].clone() };
+            let figure = MetricSpec { path: path.to_string(), ..suite().figure["p99"].clone() };
             assert_eq!(result("p99", &figure, &slots).no_factor.is_none(), has_factor);
         }
     }
 
     #[test]
     fn exceeding_the_planned_rate_is_no_advantage() {
-        let mut figure = lab().figure.remove("share").unwrap();
+        let mut figure = suite().figure.remove("share").unwrap();
         (figure.path, figure.better) = ("validity.achieved_share".to_string(), BetterDirection::Higher);
         for (theirs, factor) in [(1.17, 1.0), (0.5, 2.0)] {
             let result =
@@ -167,7 +168,7 @@ mod tests {
         slots[0].conditions.backlog = Some(BacklogGrowth { mb_per_s: 5.0, limit_in_s: Some(600) });
         slots[2].conditions.not_steady = true;
         slots[1].conditions.saturation = Some("busy".to_string());
-        let [latency, other] = ["p99", "share"].map(|name| result(name, &lab().figure[name], &slots));
+        let [latency, other] = ["p99", "share"].map(|name| result(name, &suite().figure[name], &slots));
         assert!(latency.no_factor.is_some() && other.no_factor.is_none());
         assert_eq!(latency.theirs_runs.marks, ["saturated in 1 of 3"]);
         assert!(other.theirs_runs.marks.is_empty());
@@ -180,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_missing_percentile_is_explained_unless_the_runs_failed() {
-        let mut figure = lab().figure.remove("p99").unwrap();
+        let mut figure = suite().figure.remove("p99").unwrap();
         figure.path = "produce.response_us.p99".to_string();
         let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
         assert_eq!(result("p99", &figure, &slots[..1]).no_factor, None);
@@ -194,7 +195,7 @@ mod tests {
     fn an_existing_cluster_has_a_cpu_figure_if_every_broker_reports_its_time() {
         let suite = Suite::read_with(env!("CARGO_MANIFEST_DIR").as_ref(), None).unwrap();
         let cpu = |second: Option<f64>| {
-            let mut report = crate::report::sample_distributed::run(7).document;
+            let mut report = report::sample::distributed::run(7).document;
             report.broker.cpu_seconds = None;
             report.throughput.bytes = 2_000_000_000;
             let brokers = &mut report.remote.as_mut().unwrap().brokers;
@@ -208,13 +209,13 @@ mod tests {
 
     #[test]
     fn delivered_throughput_is_the_lower_of_produced_and_consumed() {
-        let mut lab = lab();
-        lab.figure.get_mut("share").unwrap().path = "throughput_delivered.mb_per_s".to_string();
+        let mut suite = suite();
+        suite.figure.get_mut("share").unwrap().path = "throughput_delivered.mb_per_s".to_string();
         for (read, delivered) in [(Some(60.0), Some(60.0)), (Some(120.0), Some(100.0)), (None, None)] {
             let mut report = sample::run(7).document;
             report.throughput.mb_per_s = 100.0;
             report.throughput_read = read.map(|mb_per_s| Rates { mb_per_s, ..report.throughput });
-            assert_eq!(values(&lab, &["share".to_string()], &report, None)["share"], delivered);
+            assert_eq!(values(&suite, &["share".to_string()], &report, None)["share"], delivered);
         }
     }
 
@@ -226,7 +227,7 @@ mod tests {
                 [slot(pair, Side::Ours, 10.0 * drift), slot(pair, Side::Theirs, 40.0 * drift)]
             })
             .collect();
-        let results = results(&lab(), &["p99".to_string()], &slots);
+        let results = results(&suite(), &["p99".to_string()], &slots);
         assert_eq!((results[0].ours, results[0].theirs), (Some(30.0), Some(120.0)));
         assert!((results[0].times_better.median_ratio - 4.0).abs() < 1e-9, "{results:?}");
     }
@@ -238,7 +239,7 @@ mod tests {
             values: BTreeMap::from([("p99".to_string(), None)]),
             ..slot(2, Side::Theirs, 0.0)
         });
-        let results = results(&lab(), &["p99".to_string()], &slots);
+        let results = results(&suite(), &["p99".to_string()], &slots);
         assert_eq!((results[0].times_better.pairs, results[0].times_better.left_out), (1, 1));
         assert_eq!(results[0].theirs, Some(2.0));
     }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::document::{Side, SlotDocument};
+use report::versus::document::{Side, SlotDocument};
+
 use super::suite::Suite;
 
 /// Returns the result of a valid, undisturbed run.
@@ -26,10 +27,10 @@ pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
 
 /// Returns a suite with two metrics: the plain metric `p99`, and `share`, a ratio to a hardware limit from the same
 /// run.
-pub(super) fn lab() -> Suite {
+pub(super) fn suite() -> Suite {
     let text = "[rule]\nwindow = '5s'\ntolerance = 0.05\nwarm-max = '1s'\nquiet-max = '1s'\ndirty-max = '1MiB'\n\
                 slot-bytes = '1GiB'\n[figure.p99]\nlabel = 'p99'\nunit = 'us'\nbetter = 'lower'\npath = 'fetch_us.p99'\n\
                 [figure.share]\nlabel = 's'\nunit = '×'\nbetter = 'lower'\npath = 'share_of_floor[figure=p].ratio'\n\
                 [[row]]\nname = 'r'\ntitle = 'R'\nworkload = 'w'\ntheirs = 'flushed'\nfigures = ['p99', 'share']\n";
-    toml::from_str(text).expect("a lab")
+    toml::from_str(text).expect("a suite")
 }

@@ -3,11 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use deploy::RunningCluster;
+use observe::ResourceUsage;
 use report::RunReport;
 use serde::Serialize;
-
-use crate::deploy::RunningCluster;
-use observe::ResourceUsage;
 
 /// How long the brokers idle before their idle memory use is read.
 pub(super) const IDLE: Duration = Duration::from_secs(10);

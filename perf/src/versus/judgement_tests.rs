@@ -3,18 +3,19 @@
 use std::path::PathBuf;
 
 use load::random::Random;
+use report::Run;
+use report::compare::runs::RunSet;
+use report::compare::{self, CompareOptions};
+use report::curve::{self, RateStatus};
+use report::run::cause::InvalidCause;
+use report::run::data::SloResult;
+use report::run::document::RunReport;
+use report::sample::sweep::SampleSystem;
+use report::versus::document::{RunConditions, Side};
+use text::exit;
 
-use super::document::{RunConditions, Side};
 use super::{figures, fixture};
-use crate::compare::runs::RunSet;
-use crate::compare::{self, CompareOptions};
-use crate::exit;
-use crate::report::cause::InvalidCause;
-use crate::report::curve::RateStatus;
-use crate::report::data::SloResult;
-use crate::report::json::RunReport;
-use crate::report::sample_sweep::SampleSystem;
-use crate::report::{Run, curve};
+use crate::exit_code;
 
 fn run(rate: f64, change: impl FnOnce(&mut RunReport)) -> Run {
     let mut run = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 }.run(rate);
@@ -49,7 +50,8 @@ fn compared(candidate: &Run) -> (u8, String) {
     let baseline = SampleSystem { produce_max: 2_000.0, consume_max: 1e6, idle_us: 5_000.0 }.run(500.0);
     let [a, b] = [&baseline, candidate].map(repeated);
 
-    match compare::answer(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() }) {
+    match compare::compare_sets(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() })
+    {
         Ok(document) => {
             assert_eq!(
                 compare::sentence::verdict(&document).contains("FAILED"),
@@ -57,7 +59,7 @@ fn compared(candidate: &Run) -> (u8, String) {
             );
             (document.exit_code(), document.warnings.concat())
         }
-        Err(error) => (exit::code(&error), error.to_string()),
+        Err(error) => (exit_code::of_error(&error), error.to_string()),
     }
 }
 
@@ -65,11 +67,11 @@ fn has_factor(report: &RunReport) -> bool {
     let mut slots = [fixture::slot(1, Side::Ours, 1.0), fixture::slot(1, Side::Theirs, 2.0)];
     slots[1].verdict = serde_json::json!(report.verdict).as_str().unwrap().to_string();
     slots[1].conditions = RunConditions::of(report);
-    figures::result("p99", &fixture::lab().figure["p99"], &slots).no_factor.is_none()
+    figures::result("p99", &fixture::suite().figure["p99"], &slots).no_factor.is_none()
 }
 
 fn versus_code(report: &RunReport, side: Side) -> u8 {
-    let mut document = super::sample::document();
+    let mut document = report::versus::sample::document();
     document.rows.truncate(1);
     document.rows[0].slots = vec![fixture::slot(1, side, 1.0)];
     document.rows[0].slots[0].conditions = RunConditions::of(report);

@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use client::security::secrets::redacted;
+use deploy::Mode;
+use deploy::topology::{parse_cpus, picked_cores};
 use load::plan::{Pace, Plan, Slice, TopicDurability, Worker};
+use report::run::data::Origin;
+use report::versus::document::{Side, SideDocument};
+use text::quantity::{DurationArg, SettingArg};
 
 use super::args::{VersusArgs, texts};
-use super::document::{Side, SideDocument};
 use super::options::{RowOptions, override_load};
 use super::suite::{Kind, Row, Suite};
 use super::system::Systems;
 use crate::bench::experiment::{Parameter, VariantLoad, core_count, first_cpus};
 use crate::bench::load_options::LoadOptions;
-use crate::bench::quantity::{DurationArg, SettingArg, ThreadsArg};
-use crate::bench::resolve::settle;
+use crate::bench::resolve::resolve_load;
 use crate::bench::{BenchArgs, client_config, describe, disk, omb, workload};
-use crate::deploy::Mode;
-use crate::report::data::Origin;
-use crate::topology::{parse_cpus, picked_cores};
+use crate::quantity::ThreadsArg;
 
 /// Default measurement duration of a suite's rows.
 const DURATION: DurationArg = DurationArg(Duration::from_secs(10));
@@ -160,7 +161,7 @@ impl RowResolver<'_> {
         let (mut file, mut notes) = self.read_workload(row, name, &given)?;
         let RowOptions { load: mut options, floors, share_of_limit, .. } = given;
 
-        let asked = settle(&options, &file, String::new());
+        let asked = resolve_load(&options, &file, String::new());
         ensure!(!asked.plan.existing_topic, "a comparison creates its own topics; remove existing-topic");
         ensure!(!asked.kill_one, "a comparison does not kill brokers; remove kill-one");
 
@@ -198,7 +199,7 @@ impl RowResolver<'_> {
             notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
         }
 
-        let plan = settle(&run.options, &run.workload, "ringlog-bench".to_string()).plan;
+        let plan = resolve_load(&run.options, &run.workload, "ringlog-bench".to_string()).plan;
         let slice = Slice { index: 0, count: self.args.ssh.hosts.len().max(1) };
         let worker = Worker { slice, run_id: 0, start_unix_ms: None, clock_offset_ns: 0 };
         Plan { worker: (slice.count > 1).then_some(worker), ..plan.clone() }.check()?;
@@ -234,7 +235,7 @@ impl RowResolver<'_> {
         given: &RowOptions,
     ) -> anyhow::Result<(LoadOptions, Vec<String>)> {
         let path = self.workload_path(row, name);
-        let (mut file, mut notes) = if omb::is_omb(&path) {
+        let (mut file, mut notes) = if text::input::is_yaml(&path) {
             let omb = omb::read(&path, given.driver.as_deref(), None)?;
             omb.check_payload(&given.load)?;
             ensure!(
@@ -242,14 +243,14 @@ impl RowResolver<'_> {
                 "{} searches for a rate; set its producerRate to compare at one",
                 path.display()
             );
-            (omb.knobs, omb.notes)
+            (omb.load_options, omb.notes)
         } else {
             ensure!(given.driver.is_none(), "--driver requires an OpenMessaging Benchmark workload (YAML)");
             workload::read_with_notes(&path)?
         };
 
         let args = BenchArgs {
-            knobs: given.load.clone(),
+            load_options: given.load.clone(),
             security: self.args.clients.0.clone(),
             apply_properties: self.args.apply_properties,
             ..BenchArgs::default()
@@ -378,7 +379,7 @@ impl RowResolver<'_> {
         let mut typed = LoadOptions::default();
         self.override_with_typed(row, &mut typed)?;
 
-        let plan = settle(&typed, &LoadOptions::default(), String::new()).plan;
+        let plan = resolve_load(&typed, &LoadOptions::default(), String::new()).plan;
         Ok(topic_setting(&plan, "flush.messages").map(str::to_owned))
     }
 
@@ -507,7 +508,7 @@ fn topic_setting<'a>(plan: &'a Plan, wanted: &str) -> Option<&'a str> {
 
 /// Lists the options that override a load's workload, in the words of `ringlog bench`.
 fn describe_options(load: &VariantLoad) -> Vec<String> {
-    let resolved = settle(&load.options, &load.workload, String::new());
+    let resolved = resolve_load(&load.options, &load.workload, String::new());
     let mut words = describe::args_from(&resolved, |origin| origin == Origin::Flag);
 
     words.extend(load.floors.is_some().then(|| "--floors".to_owned()));

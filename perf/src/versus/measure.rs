@@ -10,12 +10,14 @@ use load::warm::{WarmEnd, WarmWindow};
 use report::RunReport;
 use report::host::health::DiskIdleWait;
 use report::run::data::Verdict;
+use report::versus::document::{BrokerDocument, Side, SlotTime};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use text::exit::{PreconditionError, sentence};
+use text::quantity::Bytes;
 use text::stop::check_interrupt;
 use text::units;
 
 use super::comparison::ComparisonPlan;
-use super::document::{BrokerDocument, Side, SlotTime};
 use super::footprint::Footprint;
 use super::loads::BrokerLoad;
 use super::outcome::RunOutcome;
@@ -25,8 +27,6 @@ use super::variants::{self, BYTES_MIN, BrokerHosts, VariantIndex, copies_per_dis
 use crate::bench::disk;
 use crate::bench::experiment::Experiment;
 use crate::bench::experiment::warm_up::measured_window;
-use crate::bench::quantity::Bytes;
-use crate::exit::{PreconditionError, sentence};
 
 /// Maximum number of attempts for a run that produces no complete report.
 const TRIES_MAX: u32 = 2;

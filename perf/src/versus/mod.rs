@@ -53,15 +53,5 @@ mod system;
 mod variants;
 mod workload_rows;
 
-// ALIAS
-#[allow(unused_imports, reason = "temporary aliases")]
-pub(crate) use ::{
-    render::compare::versus as table,
-    report::versus::{conditions, document, marks},
-};
-#[cfg(test)]
-use report::versus::sample; // ALIAS
-
 pub use args::VersusArgs;
-pub use document::{ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime, VersusReport};
 pub use run::run;

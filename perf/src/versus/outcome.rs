@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use deploy::disk_idle::DiskIdleWait;
 use load::warm::WarmEnd;
+use report::assess::judgement::RunProblem;
+use report::run::data::{GENERATOR_SHARE_MAX, Verdict};
+use report::run::document::RunReport;
+pub(super) use report::versus::document::{ENDED_EARLY, FAILED};
+use report::versus::document::{RunConditions, Side, SlotDocument, SlotTime};
+use text::units;
 
-pub(super) use super::document::{ENDED_EARLY, FAILED};
-use super::document::{RunConditions, Side, SlotDocument, SlotTime};
 use super::figures;
 use super::footprint::Footprint;
 use super::schedule::ScheduledRun;
 use super::suite::{Row, Suite};
-use crate::deploy::disk_idle::DiskIdleWait;
-use crate::report::data::{GENERATOR_SHARE_MAX, Verdict};
-use crate::report::json::RunReport;
-use crate::report::judgement::RunProblem;
-use crate::report::units;
 
 /// A run ended early if it measured for less than this share of its duration.
 const COMPLETE_SHARE: f64 = 0.95;
@@ -124,11 +124,13 @@ fn generator_bound(report: &RunReport, ceiling_mb_per_s: f64) -> Option<String> 
 
 #[cfg(test)]
 mod tests {
+    use report::latency::figures::Rates;
+    use report::sample;
+    use report::versus::marks;
+
     use super::super::comparison::ComparisonPlan;
-    use super::super::{marks, schedule};
+    use super::super::schedule;
     use super::*;
-    use crate::report::json::Rates;
-    use crate::report::sample;
 
     #[test]
     fn a_retry_an_early_end_and_unknown_conditions_are_marked_beside_the_figure() {

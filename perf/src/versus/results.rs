@@ -5,20 +5,22 @@ use std::path::Path;
 
 use anyhow::Context;
 use load::clock;
-
-use super::comparison::ComparisonPlan;
-use super::document::{
+use render::compare::versus;
+use render::page;
+use report::folder;
+use report::run::data::MachineFingerprint;
+use report::versus::document::{
     self, BrokerDocument, HostDocument, RowDocument, RuleDocument, SCHEMA_VERSION, Side, VersusReport,
 };
+use text::exit::UsageError;
+
+use super::comparison::ComparisonPlan;
 use super::loads::ResolvedRow;
 use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
 use super::schedule::{ScheduledRun, UNPINNED};
-use super::{durability, figures, table, workload_rows};
+use super::{durability, figures, workload_rows};
 use crate::bench::experiment;
-use crate::exit::UsageError;
-use crate::report::data::MachineFingerprint;
-use crate::report::{folder, identity, page};
 
 /// The rows measured so far, including those of earlier invocations.
 #[derive(Debug)]
@@ -174,7 +176,7 @@ impl<'a> ComparisonResults<'a> {
         }
         document::write(&out.join("versus.json"), report)?;
         experiment::write_page(out, page::versus(report, out, banner))?;
-        folder::write_atomically(&out.join("table.md"), table::markdown(report))
+        folder::write_atomically(&out.join("table.md"), versus::markdown(report))
             .context("cannot write the table")
     }
 }
@@ -187,7 +189,7 @@ fn empty_report(plan: &ComparisonPlan, machine: MachineFingerprint) -> VersusRep
     let (args, rule) = (&plan.args, &plan.suite.rule);
     VersusReport {
         schema_version: SCHEMA_VERSION,
-        tool_version: identity::build().to_string(),
+        tool_version: text::version::build().to_string(),
         command_line: args.command_line(None),
         started_unix_ms: now_unix_ms(),
         machine,
@@ -228,7 +230,9 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{sample, schedule};
+    use report::versus::sample;
+
+    use super::super::schedule;
     use super::*;
 
     #[test]

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use report::folder;
+use report::versus::document::{self, RowDocument, Side};
+use text::exit::UsageError;
 
 use super::args::texts;
 use super::comparison::ComparisonPlan;
-use super::document::{self, RowDocument, Side};
-use crate::exit::UsageError;
-use crate::report::{folder, identity};
 
 const FILE: &str = "inputs.json";
 
@@ -43,7 +43,7 @@ impl RecordedInputs {
         let size = std::env::current_exe()?.metadata()?.len();
         let generator = (args.generator_core(), args.load_free || args.load_sleeps);
         for (name, value) in [
-            ("build", format!("{}, {size} bytes", identity::build())),
+            ("build", format!("{}, {size} bytes", text::version::build())),
             ("pair of systems", texts(plan.systems.values().map(|system| system.title())).join(" and ")),
             ("--broker-hosts", texts(&args.ssh.broker_hosts).join(",")),
             ("--hosts", args.ssh.hosts.join(",")),
@@ -97,7 +97,8 @@ impl RecordedInputs {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample;
+    use report::versus::sample;
+
     use super::*;
 
     fn measured_row(name: &str) -> RowDocument {

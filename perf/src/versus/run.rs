@@ -8,11 +8,18 @@ use anyhow::Context;
 use deploy::topology::parse_cpus;
 use load::floors::cores::Cores;
 use load::plan::{Pace, Plan};
+use render::compare::versus;
+use report::folder;
+use report::host::machine;
+use report::judge::LimitVerdict;
+use report::versus::document::{Side, VersusReport};
+use text::exit;
 use text::shell::quoted;
+use text::stop::check_interrupt;
+use text::{calendar, units};
 
 use super::args::{VersusArgs, texts};
 use super::comparison::ComparisonPlan;
-use super::document::{Side, VersusReport};
 use super::estimate::TimeEstimator;
 use super::measure::VersusExperiment;
 use super::outcome::FAILED;
@@ -20,12 +27,8 @@ use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
 use super::suite::Kind;
 use super::variants::BrokerHosts;
-use super::{table, workload_rows};
+use super::workload_rows;
 use crate::bench::{BrokerSettingChecks, builtin, experiment, generator_ceiling};
-use crate::exit;
-use crate::judge::LimitVerdict;
-use crate::report::{calendar, folder, machine, units};
-use crate::stop::check_interrupt;
 
 /// Runs a comparison and returns its exit code.
 ///
@@ -46,8 +49,8 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     let runs = remaining(&plan, &results);
     announce(&plan, &results.report, &runs, &out);
     let is_pending = |name: &str| runs.iter().flat_map(|run| &run.rows).any(|(it, _)| it.row.name == name);
-    results.report.rows.iter().filter(|row| !is_pending(&row.name)).for_each(table::print);
-    let stop = crate::stop::on_signal_or_hangup()?;
+    results.report.rows.iter().filter(|row| !is_pending(&row.name)).for_each(versus::print);
+    let stop = text::stop::on_signal_or_hangup()?;
     let measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
     let measured = measured.and_then(|()| results.save(&render::page::Banner::None));
     if out.join("versus.json").exists() {
@@ -147,7 +150,7 @@ fn measure<'a>(
 }
 
 fn print_finished_rows(run: &ScheduledRun<'_>, next: &[ScheduledRun<'_>], results: &ComparisonResults<'_>) {
-    let print = if run.is_pinned() { table::print } else { table::print_unpinned };
+    let print = if run.is_pinned() { versus::print } else { versus::print_unpinned };
     let pending =
         || next.iter().filter(|next| next.is_pinned() == run.is_pinned()).flat_map(|next| &next.rows);
     let rows = run.rows.iter().filter_map(|(resolved, _)| results.row(&resolved.row.name));

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use report::versus::document::Side;
+
 use super::comparison::ComparisonPlan;
-use super::document::Side;
 use super::loads::{BrokerLoad, ResolvedRow};
 use super::suite::Kind;
 use crate::bench::experiment::interleaved;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context;
+use report::compare::metric::MetricSpec;
 use serde::Deserialize;
+use text::quantity::{Bytes, DurationArg};
 
 use crate::bench::experiment::Parameter;
-use crate::bench::quantity::{Bytes, DurationArg};
-use crate::compare::metric::MetricSpec;
 
 /// The contents of `versus.toml`.
 #[derive(Deserialize, Debug, Clone)]
@@ -205,45 +205,45 @@ mod tests {
     use super::*;
     use crate::versus::options::RowOptions;
 
-    fn lab() -> Suite {
-        Suite::read_with(Path::new(env!("CARGO_MANIFEST_DIR")), None).expect("the lab of this repository")
+    fn suite() -> Suite {
+        Suite::read_with(Path::new(env!("CARGO_MANIFEST_DIR")), None).expect("the suite of this repository")
     }
 
     #[test]
     fn built_in_rows_are_valid_and_their_workloads_exist() {
-        let lab = lab();
+        let suite = suite();
         let workloads = Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads");
-        for row in &lab.row {
+        for row in &suite.row {
             let more = row.beside.iter().filter_map(|beside| beside.workload.as_ref());
             for workload in std::iter::once(&row.workload).chain(more) {
                 assert!(workloads.join(format!("{workload}.toml")).is_file(), "{}: {workload}", row.name);
             }
         }
-        for row in &lab.row {
+        for row in &suite.row {
             let beside = row.beside.iter().map(|beside| &beside.flags);
             for flags in [&row.flags, &row.ours_flags].into_iter().chain(beside) {
                 RowOptions::default().override_with(flags).expect(&row.name);
             }
         }
-        let mut names: Vec<&str> = lab.row.iter().map(|row| row.name.as_str()).collect();
+        let mut names: Vec<&str> = suite.row.iter().map(|row| row.name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), lab.row.len(), "each row has its own name");
+        assert_eq!(names.len(), suite.row.len(), "each row has its own name");
     }
 
     #[test]
     fn quick_selects_one_row_and_an_unknown_row_is_rejected() {
-        let lab = lab();
-        assert_eq!(lab.rows(false, &[]).expect("the quick rows").len(), 1);
-        assert_eq!(lab.rows(true, &[]).expect("all rows").len(), lab.row.len());
-        let error = lab.rows(false, &["no-such-row".to_string()]).expect_err("a typo").to_string();
-        assert!(error.contains("no-such-row") && error.contains(&lab.row[0].name), "{error}");
+        let suite = suite();
+        assert_eq!(suite.rows(false, &[]).expect("the quick rows").len(), 1);
+        assert_eq!(suite.rows(true, &[]).expect("all rows").len(), suite.row.len());
+        let error = suite.rows(false, &["no-such-row".to_string()]).expect_err("a typo").to_string();
+        assert!(error.contains("no-such-row") && error.contains(&suite.row[0].name), "{error}");
     }
 
     #[test]
     fn row_with_an_unknown_metric_is_rejected() {
-        let mut lab = lab();
-        lab.row[0].figures.push("no-such-figure".to_string());
-        assert!(lab.check().expect_err("a typo").to_string().contains("no-such-figure"));
+        let mut suite = suite();
+        suite.row[0].figures.push("no-such-figure".to_string());
+        assert!(suite.check().expect_err("a typo").to_string().contains("no-such-figure"));
     }
 }

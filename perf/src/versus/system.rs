@@ -7,15 +7,15 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use client::Client;
 use client::security::SecurityArgs;
+use deploy::BrokerDefinition;
+use deploy::ssh::MonitoredHost;
+use report::versus::document::Side;
+use text::exit::UsageError;
+use text::quantity::DurationArg;
 use wire::metadata;
 
 use super::args::{VersusArgs, texts};
 use super::client_settings;
-use super::document::Side;
-use crate::bench::quantity::DurationArg;
-use crate::deploy::BrokerDefinition;
-use crate::exit::UsageError;
-use crate::ssh::MonitoredHost;
 
 /// Name of Ringlog's own broker definition.
 const OURS: &str = "ringlog";

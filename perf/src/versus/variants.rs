@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
+use deploy::{BrokerPackage, Deployment};
+use report::versus::document::{HostDocument, Side};
+use text::exit::UsageError;
 
 use super::comparison::ComparisonPlan;
-use super::document::{HostDocument, Side};
 use super::loads::{BrokerLoad, ClusterKey};
 use super::schedule::ScheduledRun;
 use super::suite::Kind;
 use crate::bench::experiment::Experiment;
 use crate::bench::load_options::LoadOptions;
 use crate::bench::{BenchArgs, PreparedBroker, disk};
-use crate::deploy::{BrokerPackage, Deployment};
-use crate::exit::UsageError;
 
 /// A run is worthwhile only if it may write at least this many bytes to each disk.
 pub(super) const BYTES_MIN: u64 = 1 << 30;
@@ -154,7 +154,7 @@ fn variant(plan: &ComparisonPlan, hosts: &BrokerHosts, first: &ScheduledRun<'_>)
 
     let spins = first.is_pinned() && !args.load_free && !args.load_sleeps;
     let mut variant = BenchArgs {
-        knobs: LoadOptions {
+        load_options: LoadOptions {
             nodes: first.load.run.options.nodes,
             tls: cluster.tls.then_some(true),
             ..LoadOptions::default()

@@ -3,20 +3,20 @@
 use std::path::Path;
 
 use anyhow::ensure;
+use deploy::BrokerDefinition;
+use deploy::topology::parse_cpus;
 use load::plan::{Mode, Pace, Plan};
+use report::judge::deciding_metrics;
+use report::versus::document::{Side, SlotDocument};
+use text::quantity::DurationArg;
+use text::units;
 
 use super::args::{VersusArgs, texts};
-use super::document::{Side, SlotDocument};
 use super::durability;
 use super::loads::{BrokerLoad, ResolvedRow};
 use super::outcome::FAILED;
 use super::suite::{Row, Suite};
 use crate::bench::experiment::Parameter;
-use crate::bench::quantity::DurationArg;
-use crate::deploy::BrokerDefinition;
-use crate::judge::deciding_metrics;
-use crate::report::units;
-use crate::topology::parse_cpus;
 
 const DRAIN_FIGURES: [&str; 9] = [
     "drain",

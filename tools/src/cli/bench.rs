@@ -27,7 +27,7 @@ enum CaptureCommand {
 pub(super) fn run(line: &BenchCommandLine) -> anyhow::Result<u8> {
     match &line.capture {
         Some(CaptureCommand::Capture(args)) => capture::run(args),
-        None => bench::answer(&line.generator, SETTINGS),
+        None => bench::run_command(&line.generator, SETTINGS),
     }
 }
 

@@ -234,7 +234,7 @@ pub fn main() -> ExitCode {
     }
 
     let is_benchmark = matches!(cli.command, None | Some(Command::Bench(_) | Command::Report(_)));
-    let code_of = if is_benchmark { perf::exit::code } else { exit::code };
+    let code_of = if is_benchmark { perf::exit_code::of_error } else { exit::code };
     let code = run(cli.command).unwrap_or_else(|e| {
         logging::print_line(&format!("ringlog: {}", exit::sentence(&e)));
         ExitCode::from(code_of(&e))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use render::page;
 use report::compare::runs::RunSet;
-use report::compare::{CompareOptions, answer};
+use report::compare::{CompareOptions, compare_sets};
 use report::run::data::{Acks, DurabilityMode, Interval, LatencySet, latency_histogram};
 use report::{Run, RunReport, sample};
 use serde_json::Value;
@@ -148,7 +148,8 @@ fn throughput_decides_only_if_a_side_misses_the_fixed_rate() {
         }
     };
     for (share, code) in [(0.9975, 0), (0.9, 10)] {
-        let document = answer(&set(1.0), &set(share), &[], CompareOptions::default()).expect("comparable");
+        let document =
+            compare_sets(&set(1.0), &set(share), &[], CompareOptions::default()).expect("comparable");
         assert_eq!(document.primary().any(|row| row.metric == "throughput"), code != 0);
         assert_eq!(document.exit_code(), code);
     }

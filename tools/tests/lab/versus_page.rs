@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use render::page;
 use report::run::data::{Interval, LatencySet, latency_histogram};
+use report::upgrade;
 use report::versus::document::VersusReport;
 use report::{Run, sample};
 use serde_json::Value;
@@ -137,8 +138,8 @@ fn document_without_hosts_conditions_and_ranges_still_renders() {
     }
     let (dir, mut document, _) = drawn(|_| {});
     strip(&mut document);
-    let page =
-        page::versus(&serde_json::from_value(document).expect("a document"), dir.path(), &page::Banner::None);
+    let document = upgrade::parse(document.to_string().as_bytes(), upgrade::complete_versus);
+    let page = page::versus(&document.expect("a document"), dir.path(), &page::Banner::None);
     assert!(page.contains("rows.0.results.0.times_better.median_ratio"));
 }
 

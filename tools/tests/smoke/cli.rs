@@ -103,14 +103,15 @@ fn every_workload_file_parses() {
     let mut count = 0;
     for entry in std::fs::read_dir(dir).expect("workloads") {
         let path = entry.expect("an entry").path();
-        let knobs = perf::bench::workload::read(&path).expect("a workload");
+        let load_options = perf::bench::workload::read(&path).expect("a workload");
         let text = std::fs::read_to_string(&path).expect("a workload");
         let question = text.lines().next().unwrap_or_default();
         assert!(question.starts_with("# ") && question.contains('?'), "{}: {question}", path.display());
-        assert!(knobs.about.is_some(), "{} says what it is", path.display());
-        let settled = perf::bench::resolve::settle(&Default::default(), &knobs, "t".to_string());
-        assert_eq!(settled.plan.check(), Ok(()), "{}", path.display());
-        assert_eq!(Some(settled.name.as_str()), path.file_stem().and_then(|s| s.to_str()));
+        assert!(load_options.about.is_some(), "{} says what it is", path.display());
+        let resolved_load =
+            perf::bench::resolve::resolve_load(&Default::default(), &load_options, "t".to_string());
+        assert_eq!(resolved_load.plan.check(), Ok(()), "{}", path.display());
+        assert_eq!(Some(resolved_load.name.as_str()), path.file_stem().and_then(|s| s.to_str()));
         count += 1;
     }
     assert!(count >= 30, "{count} workloads");
@@ -130,7 +131,7 @@ fn a_captured_workload_with_the_most_topics_is_valid() {
     assert_eq!(options.approximations, notes);
     assert_eq!(options.fetch_sessions, Some(true));
 
-    let plan = perf::bench::resolve::settle(&Default::default(), &options, "new".to_owned()).plan;
+    let plan = perf::bench::resolve::resolve_load(&Default::default(), &options, "new".to_owned()).plan;
     assert_eq!(plan.check(), Ok(()));
     assert_eq!(plan.topics, 1_000);
     assert_eq!(plan.topic, "new", "a topic's name became a setting");

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 use client::Client;
 use client::connection_config::ConnectionConfig;
+use control_topic::ControlTopic;
+use roster::{ControlMessage, ControlRecord, LOST_HEARTBEATS, Roster};
 
 use super::LoadError;
 use super::barrier::{BarrierState, SupervisorEvent};
 use super::clock::unique_id;
 use super::plan::{Plan, Slice, Worker};
-use control_topic::ControlTopic;
-use roster::{ControlMessage, ControlRecord, LOST_HEARTBEATS, Roster};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -8,12 +8,13 @@
 //!
 //! Requests also queue while they wait for a failed broker, so queueing is never the cause during a failover.
 
-use super::activity::{BrokerActivity, StageSeconds};
-use super::history::{BrokerHistory, MetricsGap};
-use super::window::EvidenceWindow;
 use report::broker::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
 use report::traffic::events::{EventKind, TimelineEvent};
 use text::units;
+
+use super::activity::{BrokerActivity, StageSeconds};
+use super::history::{BrokerHistory, MetricsGap};
+use super::window::EvidenceWindow;
 
 /// The fraction of a latency peak that a cause must account for in the broker's metrics.
 const EXPLAINED_SHARE: f64 = 0.5;

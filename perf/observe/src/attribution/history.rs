@@ -1,11 +1,11 @@
 //! A broker's activity over a run, in bounded memory.
 
 use load::interval::INTERVALS_MAX;
+use report::broker::container::BrokerContainer;
 
 use super::activity::BrokerActivity;
 use super::reading::StageReading;
 use super::window::EvidenceWindow;
-use report::broker::container::BrokerContainer;
 
 /// The maximum number of activity spans (periods between two readings) that are kept per broker. It is high enough
 /// that spans stay shorter than the report's intervals, however long the run is.

@@ -4,19 +4,19 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use client::admin::{AdminEndpoint, BrokerIdentity};
 use deploy::Cluster;
 use load::Phase;
 use load::clock::{CommonClock, now_ns};
 use load::interval::Interval;
 use load::plan::{Acks, Plan};
+use report::RunReport;
+use report::broker::attribution::{Attribution, LatencyPeak, worst};
+use text::exit::sentence;
 
 use super::diagnosis::{LoadContext, diagnose};
 use super::history::BrokerHistory;
 use super::reading::{StageReading, StagesPage};
-use client::admin::{AdminEndpoint, BrokerIdentity};
-use report::RunReport;
-use report::broker::attribution::{Attribution, LatencyPeak, worst};
-use text::exit::sentence;
 
 /// The polling interval, which is half of a report's shortest interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,16 +1,16 @@
 //! Tests the diagnosis of latency peaks, using scripted `/stages` responses and a fake clock.
 
+use report::broker::attribution::LatencyCause::{
+    self, CpuThrottling, Disk, Queueing, Replication, Unexplained,
+};
+use report::broker::attribution::LatencyPeak;
+use report::traffic::events::{EventKind, TimelineEvent};
 use serde_json::{Value, json};
 
 use super::diagnosis::{LoadContext, diagnose};
 use super::history::{BrokerHistory, SPANS_MAX};
 use super::reading::StageReading;
 use super::window::EvidenceWindow;
-use report::broker::attribution::LatencyCause::{
-    self, CpuThrottling, Disk, Queueing, Replication, Unexplained,
-};
-use report::broker::attribution::LatencyPeak;
-use report::traffic::events::{EventKind, TimelineEvent};
 
 const LOAD: LoadContext<'static> = LoadContext {
     start_s: 0.0,

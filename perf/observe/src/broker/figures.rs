@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-
 use client::admin::{self, AdminUnreachable, BrokerIdentity};
 use report::broker::iops::IopsShortage;
 use report::broker::observed::ObservedBroker;

@@ -2,7 +2,6 @@
 
 use client::admin;
 use deploy::Cluster;
-
 use report::run::data::{BrokerFacts, BufferMode};
 use serde::Deserialize;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::anyhow;
+use client::admin;
 use hdrhistogram::Histogram;
 use load::histogram_math;
-
-use client::admin;
 use report::broker::sent_bytes::SentBytes;
 use report::broker::stages::{BrokerStages, CoreBusy, StageTime};
 use report::latency::figures::Percentiles;

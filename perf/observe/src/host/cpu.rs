@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{read_dir, read_to_string};
 
-use super::process::{ResourceUsage, TICKS_PER_S};
 use report::assess::validity::STEAL_CPUS;
+
+use super::process::{ResourceUsage, TICKS_PER_S};
 
 /// Cumulative CPU time of each CPU and of this process.
 #[derive(Debug, Clone)]

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
-
 use report::host::disk::{DiskInterval, DiskUse, DiskWork};
 use report::host::machine;
 use report::run::data::{INTERVALS_MAX, interval_length};
+use serde::{Deserialize, Serialize};
 
 /// Sector size in `/sys/block/*/stat`, regardless of the device's actual sector size.
 const SECTOR_BYTES: u64 = 512;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use report::host::machine;
+use report::run::data::MachineFingerprint;
 use serde::{Deserialize, Serialize};
 
 use crate::host::disk::DiskCounters;
-use report::host::machine;
-use report::run::data::MachineFingerprint;
 
 /// The response to `/host`.
 #[derive(Debug, Deserialize)]

@@ -43,12 +43,13 @@ pub mod verdict;
 
 use std::path::{Path, PathBuf};
 
-use crate::assess::facts::deciding;
 use metric::METRICS;
 use overlay::OverlayDocument;
 use runs::RunSet;
 use source::Source;
 use verdict::{ComparisonDocument, VerdictOptions};
+
+use crate::assess::facts::deciding;
 
 /// Options for a comparison.
 #[derive(Debug, Clone, Default)]
@@ -84,23 +85,23 @@ pub enum CompareError {
 ///
 /// # Errors
 /// Returns a [`CompareError`], or an error if a noise file cannot be read.
-pub fn answer(
+pub fn compare_sets(
     a: &RunSet,
     b: &RunSet,
     stores: &[PathBuf],
-    question: CompareOptions,
+    options: CompareOptions,
 ) -> anyhow::Result<ComparisonDocument> {
-    check_metrics(&question.metrics)?;
+    check_metrics(&options.metrics)?;
     let all: Vec<_> = a.runs.iter().chain(&b.runs).collect();
     let broken = comparability::broken(&all);
-    if !broken.is_empty() && !question.force {
+    if !broken.is_empty() && !options.force {
         return Err(CompareError::Broken(broken.into_iter().map(str::to_string).collect()).into());
     }
     let comparability::Mismatches { blocking: unlike, tolerated } = comparability::mismatches(&all);
-    if !unlike.is_empty() && !question.force && !question.deliberate {
+    if !unlike.is_empty() && !options.force && !options.deliberate {
         return Err(CompareError::Unlike(unlike).into());
     }
-    let warnings = if question.deliberate {
+    let warnings = if options.deliberate {
         comparability::unlike_durability(&all).into_iter().collect()
     } else {
         unlike.iter().map(|why| format!("compared with --force although {why}")).chain(tolerated).collect()
@@ -108,16 +109,16 @@ pub fn answer(
     let first = &a.runs[0].document;
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
     let noise = noise::chosen(file.as_ref(), first);
-    let primary = if question.metrics.is_empty() {
+    let primary = if options.metrics.is_empty() {
         deciding(all.iter().map(|run| &run.document))
     } else {
-        metric::canonical(&question.metrics)
+        metric::canonical(&options.metrics)
     };
     Ok(verdict::compare(
         a,
         b,
         noise,
-        VerdictOptions { primary, warnings, command_line: question.command_line },
+        VerdictOptions { primary, warnings, command_line: options.command_line },
     ))
 }
 
@@ -139,7 +140,7 @@ pub fn compare_sources(
     document.metrics = metric::canonical(&options.metrics);
     for (source, entry) in sources.iter().zip(&mut document.sources).skip(1) {
         let Some((baseline, candidate)) = testable(&sources[0]).zip(testable(source)) else { continue };
-        match answer(baseline, candidate, stores, options.clone()) {
+        match compare_sets(baseline, candidate, stores, options.clone()) {
             Ok(comparison) => {
                 entry.finding = Some(comparison.finding);
                 entry.verdict = Some(format!(

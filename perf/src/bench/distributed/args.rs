@@ -1,9 +1,8 @@
 //! Command-line flags of workers that the user starts.
 
 use load::plan::{Slice, WORKERS_MAX};
-
-use crate::bench::quantity::DurationArg;
-use crate::report::calendar;
+use text::calendar;
+use text::quantity::DurationArg;
 
 /// The maximum length of a run ID. It leaves space for the prefix and suffixes within Kafka's limit on topic names.
 const RUN_ID_BYTES_MAX: usize = 100;

@@ -4,15 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use deploy::ssh::{HostOptions, PENDING_LOGINS_MAX};
 use load::clock::CommonClock;
 use load::plan::{Plan, Slice};
 use load::{LoadError, Outcome, PartialRun, Phase, Progress, ProgressMerger, SliceResult};
+use report::traffic::generator::WorkerFacts;
 
 use super::protocol::{CoordinatorMessage, Job, WorkerError, WorkerMessage};
 use super::remote_worker::{LinkEvent, RemoteWorker};
 use super::results::WorkerSummary;
-use crate::report::generator::WorkerFacts;
-use crate::ssh::{HostOptions, PENDING_LOGINS_MAX};
 
 /// How often the stop flag and the timeouts are checked.
 const POLL: Duration = Duration::from_millis(100);

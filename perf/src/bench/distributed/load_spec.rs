@@ -2,11 +2,11 @@
 
 use clap::{Args, Command, FromArgMatches};
 use load::plan::Payload;
+use report::run::data::Origin;
 use serde::{Deserialize, Serialize};
 
 use crate::bench::load_options::LoadOptions;
 use crate::bench::resolve::ResolvedLoad;
-use crate::report::data::Origin;
 
 /// The load definition that all workers of a run share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,17 +19,19 @@ pub(in crate::bench) struct LoadSpec {
 }
 
 impl LoadSpec {
-    pub(in crate::bench) fn of(settled: &ResolvedLoad) -> LoadSpec {
+    pub(in crate::bench) fn of(resolved_load: &ResolvedLoad) -> LoadSpec {
         let is_local = |name| matches!(name, "load.payload-file" | "load.warmup-like");
-        let flags =
-            settled.settings.iter().filter(|s| s.origin != Origin::Derived && !is_local(s.name.as_str()));
+        let flags = resolved_load
+            .settings
+            .iter()
+            .filter(|s| s.origin != Origin::Derived && !is_local(s.name.as_str()));
         LoadSpec {
             flags: flags.map(|s| format!("--{}={}", s.name.trim_start_matches("load."), s.value)).collect(),
-            payload_crc: match &settled.plan.payload {
+            payload_crc: match &resolved_load.plan.payload {
                 Payload::Bytes(bytes) => Some(crc32c::crc32c(bytes)),
                 Payload::Random { .. } => None,
             },
-            read_back: settled.plan.read_back,
+            read_back: resolved_load.plan.read_back,
         }
     }
 
@@ -54,11 +56,11 @@ impl LoadSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::resolve::settle;
+    use crate::bench::resolve::resolve_load;
     use crate::bench::{builtin, workload};
 
     fn resolved(file: &str) -> ResolvedLoad {
-        settle(&LoadOptions::default(), &workload::parse(file).unwrap(), "t".to_owned())
+        resolve_load(&LoadOptions::default(), &workload::parse(file).unwrap(), "t".to_owned())
     }
 
     #[test]
@@ -73,7 +75,7 @@ mod tests {
         for file in builtin::workloads().map(|(_, text)| text).chain(unusual) {
             let coordinator = resolved(file);
             let options = LoadSpec::of(&coordinator).options().expect(file);
-            let worker = settle(&options, &LoadOptions::default(), "other".to_owned());
+            let worker = resolve_load(&options, &LoadOptions::default(), "other".to_owned());
             assert_eq!(format!("{:?}", worker.plan), format!("{:?}", coordinator.plan));
         }
     }

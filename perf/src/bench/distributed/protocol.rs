@@ -5,11 +5,12 @@ use std::time::Duration;
 use client::security::portable::{EmbeddedFile, PortableSettings};
 use load::plan::Slice;
 use load::{LoadError, Progress, SliceResult};
+use report::run::data::MachineFingerprint;
 use serde::{Deserialize, Serialize};
+use text::exit::{self, PreconditionError, UsageError};
 
 use super::load_spec::LoadSpec;
-use crate::exit::{self, PreconditionError, UsageError};
-use crate::report::data::MachineFingerprint;
+use crate::exit_code;
 
 /// Everything that the workers need to run a load.
 #[derive(Clone, Serialize, Deserialize)]
@@ -56,7 +57,7 @@ pub(in crate::bench) struct WorkerError {
 
 impl WorkerError {
     pub(in crate::bench) fn of(error: &anyhow::Error) -> WorkerError {
-        WorkerError { exit_code: exit::code(error), message: exit::sentence(error) }
+        WorkerError { exit_code: exit_code::of_error(error), message: exit::sentence(error) }
     }
 
     /// An error with the same message and exit code.

@@ -4,15 +4,15 @@ use std::io::{self, Read};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use deploy::ssh::channel::{Liveness, MessageReader, spawn_writer};
+use deploy::ssh::{HostOptions, SshProcess};
 use load::clock::{CommonClock, now_ns};
+use text::exit;
+use text::quantity::DurationArg;
+use text::version::build;
 
 use super::clock_sync::{ClockOffset, ClockSync};
 use super::protocol::{CoordinatorMessage, WorkerError, WorkerMessage};
-use crate::bench::quantity::DurationArg;
-use crate::exit;
-use crate::report::identity::build;
-use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
-use crate::ssh::{HostOptions, SshProcess};
 
 /// The time between clock probes once the offset is known.
 const PROBE_INTERVAL_NS: u64 = 250_000_000;

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use load::SliceResult;
+use report::folder;
+use report::run::document::RunReport;
+use report::traffic::generator::WorkerFacts;
 use serde::{Deserialize, Serialize};
 
 use super::load_spec::LoadSpec;
-use crate::report::folder;
-use crate::report::generator::WorkerFacts;
-use crate::report::json::RunReport;
 
 pub(in crate::bench) const FILE_NAME: &str = "worker.json";
 

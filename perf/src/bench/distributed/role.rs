@@ -8,6 +8,13 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use client::security::portable::{EmbeddedFile, PortableSettings};
 use load::plan::{Payload, Plan, Slice, Worker};
 use load::{Outcome, Progress};
+use report::run::cause::EarlyEnd;
+use report::run::data::Origin;
+use report::run::document::RunReport;
+use report::traffic::generator::WorkerFacts;
+use report::{Run, folder};
+use text::exit::UsageError;
+use text::version::build;
 
 use super::coordinator::Coordinator;
 use super::load_spec::LoadSpec;
@@ -15,13 +22,6 @@ use super::protocol::Job;
 use super::results::{self, WorkerFile, WorkerSummary};
 use crate::bench::BenchArgs;
 use crate::bench::resolve::ResolvedLoad;
-use crate::exit::UsageError;
-use crate::report::cause::EarlyEnd;
-use crate::report::data::Origin;
-use crate::report::generator::WorkerFacts;
-use crate::report::identity::build;
-use crate::report::json::RunReport;
-use crate::report::{Run, folder};
 
 /// This process's part in a benchmark.
 #[derive(Debug)]
@@ -61,23 +61,23 @@ impl Role {
     }
 
     /// Restricts a worker's load to its slice. A coordinator rejects a load that its workers would reject.
-    pub(in crate::bench) fn adjust(&self, settled: &mut ResolvedLoad) -> anyhow::Result<()> {
+    pub(in crate::bench) fn adjust(&self, resolved_load: &mut ResolvedLoad) -> anyhow::Result<()> {
         match self {
             Role::Local => {}
             Role::Worker { worker, run_id, load, .. } => {
-                settled.plan.worker = Some(*worker);
-                let mut settings = settled.settings.iter_mut();
+                resolved_load.plan.worker = Some(*worker);
+                let mut settings = resolved_load.settings.iter_mut();
                 if let Some(topic) = settings.find(|s| s.name == "load.topic" && s.origin == Origin::Default)
                 {
                     topic.value = format!("ringlog-bench-{run_id}");
-                    settled.plan.topic.clone_from(&topic.value);
+                    resolved_load.plan.topic.clone_from(&topic.value);
                 }
-                load.get_or_init(|| LoadSpec::of(settled));
+                load.get_or_init(|| LoadSpec::of(resolved_load));
             }
             Role::Coordinator { count, .. } => {
                 let slice = Slice { index: 0, count: *count };
                 let worker = Some(Worker { slice, run_id: 0, start_unix_ms: None, clock_offset_ns: 0 });
-                Plan { worker, ..settled.plan.clone() }.check().map_err(UsageError::because)?;
+                Plan { worker, ..resolved_load.plan.clone() }.check().map_err(UsageError::because)?;
             }
         }
         Ok(())
@@ -87,13 +87,13 @@ impl Role {
     pub(in crate::bench) fn drive(
         &self,
         args: &BenchArgs,
-        settled: &ResolvedLoad,
+        resolved_load: &ResolvedLoad,
         stop: &AtomicBool,
         owns_topics: &AtomicBool,
         watch: &mut dyn FnMut(Progress),
     ) -> anyhow::Result<Outcome> {
         let Role::Coordinator { workers, .. } = self else {
-            return Ok(load::run_tracking_topic(&settled.plan, stop, owns_topics, &mut |progress| {
+            return Ok(load::run_tracking_topic(&resolved_load.plan, stop, owns_topics, &mut |progress| {
                 watch(progress.clone())
             })?);
         };
@@ -102,7 +102,8 @@ impl Role {
         };
         let mut options = args.ssh.options();
         options.remote_binary = args.worker_binary.clone().or(options.remote_binary);
-        let mut coordinator = Coordinator::new(options, &settled.plan, job(args, settled)?, owns_topics);
+        let mut coordinator =
+            Coordinator::new(options, &resolved_load.plan, job(args, resolved_load)?, owns_topics);
         let outcome = coordinator.run(stop, &mut |coordinator, progress| {
             publish(coordinator);
             watch(progress);
@@ -151,17 +152,17 @@ impl Role {
     }
 }
 
-fn job(args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<Job> {
+fn job(args: &BenchArgs, resolved_load: &ResolvedLoad) -> anyhow::Result<Job> {
     Ok(Job {
         run_id: uuid::Uuid::new_v4().as_fields().0,
         slice: Slice { index: 0, count: args.ssh.hosts.len() },
         clock_offset_ns: 0,
-        load: LoadSpec::of(settled),
-        payload: match &settled.plan.payload {
+        load: LoadSpec::of(resolved_load),
+        payload: match &resolved_load.plan.payload {
             Payload::Bytes(bytes) => Some(EmbeddedFile::new(bytes)),
             Payload::Random { .. } => None,
         },
-        brokers: settled.plan.brokers.clone(),
+        brokers: resolved_load.plan.brokers.clone(),
         security: PortableSettings::export(&args.security)?,
         load_core: args.load_core,
         unpinned: args.unpinned,

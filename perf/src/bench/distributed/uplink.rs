@@ -6,12 +6,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{io, thread};
 
+use deploy::ssh::TIMEOUT_DEFAULT;
+use deploy::ssh::channel::{Liveness, MessageReader, spawn_writer};
 use load::clock::{CommonClock, now_ns};
+use text::exit;
 
 use super::protocol::{CoordinatorMessage, Job, WorkerMessage};
-use crate::exit;
-use crate::ssh::TIMEOUT_DEFAULT;
-use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 
 const SILENCE_POLL: Duration = Duration::from_millis(250);
 

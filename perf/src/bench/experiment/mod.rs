@@ -13,22 +13,23 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, bail, ensure};
+use deploy::disk_idle::DiskIdleMonitor;
 use load::Outcome;
-use render::page::Banner;
+use render::page::{self, Banner};
+use report::compare::overlay::{OverlayDocument, source_id};
+use report::compare::runs::{self, RunSet};
+use report::compare::source::Source;
+use report::run::document::RunReport;
+use report::{Run, folder};
+use text::exit::{self, RunFailed, UsageError};
+use text::quantity::DurationArg;
+use text::stop::{self, check_interrupt};
+use text::{default_dirs, terminal, units};
 
 use super::BenchArgs;
 use super::load_options::LoadOptions;
-use super::quantity::DurationArg;
 use super::session::BenchSession;
-use crate::compare::overlay::{OverlayDocument, source_id};
-use crate::compare::runs::{self, RunSet};
-use crate::compare::source::Source;
-use crate::default_dirs;
-use crate::deploy::disk_idle::DiskIdleMonitor;
-use crate::exit::{self, RunFailed, UsageError};
-use crate::report::json::RunReport;
-use crate::report::{Run, folder, page, terminal, units};
-use crate::stop::{self, check_interrupt};
+use crate::exit_code;
 pub(crate) use switching::VariantLoad;
 pub use variation::Variation;
 pub(crate) use variation::{Parameter, core_count, first_cpus};
@@ -60,7 +61,7 @@ pub(crate) fn run_all<S>(
 pub(super) struct Variant {
     pub(super) label: String,
     pub(super) session: BenchSession,
-    pub(super) knobs: LoadOptions,
+    pub(super) load_options: LoadOptions,
     /// The directories of this experiment's runs. A reused `--out` may contain others.
     runs: Vec<PathBuf>,
     /// Why a sweep stopped running this variant.
@@ -101,37 +102,37 @@ impl Experiment {
 
         let mut variants: Vec<Variant> = Vec::new();
         for (label, args) in loads {
-            let knobs = args.knobs.clone();
+            let load_options = args.load_options.clone();
             let session = match variants.first() {
                 Some(first) => first.session.open_alternate(args)?,
                 None => BenchSession::open(&args)?,
             };
-            variants.push(Variant { label, session, knobs, runs: Vec::new(), failure: None });
+            variants.push(Variant { label, session, load_options, runs: Vec::new(), failure: None });
         }
         Ok(Experiment { variants, disk, attempts: 0, running: None })
     }
 
-    /// Runs the load `knobs` on the brokers of variant `index`. Also returns the name of the run's directory.
+    /// Runs the load `load_options` on the brokers of variant `index`. Also returns the name of the run's directory.
     pub(super) fn measure(
         &mut self,
         index: usize,
-        knobs: &LoadOptions,
+        load_options: &LoadOptions,
     ) -> anyhow::Result<(String, Run, Outcome)> {
         self.attempts += 1;
         let (number, is_first) = (self.attempts, self.variants.iter().all(|variant| variant.runs.is_empty()));
         let Variant { session, runs, .. } = &mut self.variants[index];
-        let settled = session.settle(knobs, Some(number))?;
+        let resolved_load = session.resolve_load(load_options, Some(number))?;
         if let Some(disk) = &mut self.disk {
             let waited = disk.await_space();
             disk.wait(waited);
-            session.start(&settled)?;
+            session.start(&resolved_load)?;
             if is_first {
-                session.header(&settled);
+                session.header(&resolved_load);
             }
         }
 
         let name = format!("{number:02}");
-        let measured = session.measure(knobs, settled, Some(&name));
+        let measured = session.measure(load_options, resolved_load, Some(&name));
         let paused = if self.disk.is_some() { session.pause() } else { Ok(()) };
         let (run, outcome) = measured?;
         runs.push(session.out().join(&name));
@@ -175,8 +176,8 @@ impl Experiment {
     }
 
     fn run_variant(&mut self, index: usize, planned: usize) -> anyhow::Result<RunReport> {
-        let knobs = self.variants[index].knobs.clone();
-        let (name, run, outcome) = self.measure(index, &knobs)?;
+        let load_options = self.variants[index].load_options.clone();
+        let (name, run, outcome) = self.measure(index, &load_options)?;
 
         let id = if self.variants.len() > 1 { format!(" {}", source_id(index)) } else { String::new() };
         terminal::note(&format!("run {name} of {planned}{id}  {}", line(&run.document)));
@@ -282,7 +283,8 @@ pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path, ban
 
 /// The banner for the page of an experiment that `error` ended.
 pub(crate) fn unfinished_banner(error: &anyhow::Error) -> Banner {
-    let cause = if exit::code(error) == exit::INTERRUPTED { "Interrupted" } else { "Stopped by an error" };
+    let cause =
+        if exit_code::of_error(error) == exit::INTERRUPTED { "Interrupted" } else { "Stopped by an error" };
     Banner::Incomplete(format!("{cause}: this page shows only the runs until then."))
 }
 

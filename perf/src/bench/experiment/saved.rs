@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use report::compare::overlay::source_id;
 use report::compare::saved_sweep;
+use report::folder;
 use serde_json::Value;
 
 use crate::bench::distributed::results;
-use crate::compare::overlay::source_id;
-use crate::report::folder;
 
 /// The main document of each kind of result, except that of `versus`, which resumes.
 const DOCUMENTS: [&str; 4] = ["report.json", "comparison.json", "sweep.json", "curve.json"];
@@ -105,20 +105,22 @@ fn read_json(path: &Path) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
+    use report::compare::runs;
+    use report::run;
+    use report::sample::distributed;
+
     use super::*;
-    use crate::compare::runs;
-    use crate::report::{run, sample_distributed};
 
     #[test]
     fn a_single_run_moves_whole_and_is_not_taken_for_a_run_of_the_next_experiment() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path();
-        let mut baseline = sample_distributed::run(8);
+        let mut baseline = distributed::run(8);
         baseline.document.run_id = "x-one-replica-1".to_owned();
         fs::write(out.join("mine.hgrm"), "the user's").unwrap();
 
         for name in ["earlier", "earlier.2"] {
-            render::save::run(&sample_distributed::run(7), out).unwrap();
+            render::save::run(&distributed::run(7), out).unwrap();
             render::save::run(&baseline, &out.join("one-replica-1")).unwrap();
             move_earlier(out, std::iter::empty()).unwrap();
 

@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
+use deploy::RunningCluster;
 use load::Outcome;
 use load::warm::WarmWindow;
 use report::Run;
+use text::exit;
 use text::stop::check_interrupt;
 use text::terminal;
 
@@ -19,8 +21,6 @@ use crate::bench::resolve::ResolvedLoad;
 use crate::bench::run_floors::RunFloors;
 use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, slo};
-use crate::deploy::RunningCluster;
-use crate::exit;
 
 /// A load that brings its own workload to a variant's brokers.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct VariantLoad {
 
 impl VariantLoad {
     fn resolve(&self, session: &BenchSession, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
-        session.settle_workload(&self.options, &self.workload, step)
+        session.resolve_workload(&self.options, &self.workload, step)
     }
 }
 
@@ -108,7 +108,7 @@ impl Experiment {
         self.attempts += 1;
         let session = &mut self.variants[index].session;
         let args = BenchArgs {
-            knobs: load.options.clone(),
+            load_options: load.options.clone(),
             floors: load.floors.clone(),
             share_of_limit: load.share_of_limit,
             ..session.args().clone()

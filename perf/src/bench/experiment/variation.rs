@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use clap::{Args, Command, FromArgMatches};
 use client::security::secrets::redacted;
+use report::compare::overlay::SOURCES_MAX;
+use report::run::data::Origin;
+use text::exit::UsageError;
 
 use crate::bench::load_options::{LoadOptions, PACES};
-use crate::bench::resolve::settle;
-use crate::compare::overlay::SOURCES_MAX;
-use crate::exit::UsageError;
-use crate::report::data::Origin;
+use crate::bench::resolve::resolve_load;
 
 /// A parameter and the values that a sweep gives it.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Variation {
         let is_fixed = match load_option(name) {
             Some(option) if PACES.contains(&option.as_str()) => load.is_paced(),
             Some(option) => {
-                let all = settle(load, &LoadOptions::default(), String::new()).settings;
+                let all = resolve_load(load, &LoadOptions::default(), String::new()).settings;
                 all.iter()
                     .any(|it| it.origin == Origin::Flag && it.name.trim_start_matches("load.") == option)
             }

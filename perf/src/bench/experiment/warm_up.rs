@@ -6,16 +6,17 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
+use deploy::BrokerDefinition;
 use load::warm::WarmWindow;
 use report::RunReport;
 use report::broker::warm_up::WINDOW_STEPS;
+use text::exit;
 use text::{terminal, units};
 
 use super::warm_up_loads::{lasting, rehearsal, saturating};
 use crate::bench::load_options::LoadOptions;
 use crate::bench::resolve::ResolvedLoad;
-use crate::deploy::BrokerDefinition;
-use crate::exit;
+use crate::exit_code;
 
 /// Bounds on the duration of one step.
 const STEP_MIN: Duration = Duration::from_secs(1);
@@ -81,7 +82,7 @@ impl WarmUpPlan<'_> {
             match in_steps(&name, each..=each, self.tolerance, |duration| drive(lasting(&options, duration)))
             {
                 Ok(steps) => spent += steps.spent,
-                Err(error) if exit::code(&error) == exit::INTERRUPTED => return Err(error),
+                Err(error) if exit_code::of_error(&error) == exit::INTERRUPTED => return Err(error),
                 // A load that the brokers cannot run fails when it is measured, and must not keep the others from running.
                 Err(error) => {
                     terminal::note(&format!("note    cannot warm up {name}: {}", exit::sentence(&error)));
@@ -177,7 +178,7 @@ mod tests {
         let kafka = BrokerDefinition::read(&peers, "kafka").unwrap();
         let loads = [4, 5].map(|partitions| {
             let options = LoadOptions { partitions: Some(partitions), ..LoadOptions::default() };
-            crate::bench::resolve::settle(&options, &LoadOptions::default(), String::new())
+            crate::bench::resolve::resolve_load(&options, &LoadOptions::default(), String::new())
         });
 
         let time = Duration::from_secs(20);

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use deploy::BrokerDefinition;
 use load::plan::{Mode, Pace};
+use text::quantity::{Bytes, DurationArg};
 
 use crate::bench::distributed::LoadSpec;
 use crate::bench::load_options::LoadOptions;
-use crate::bench::quantity::{Bytes, DurationArg, ThreadsArg};
 use crate::bench::resolve::ResolvedLoad;
-use crate::deploy::BrokerDefinition;
+use crate::quantity::ThreadsArg;
 
 /// A slow load is sped up to the lower of these rates, or it would make too few calls for a JVM to compile them.
 const REHEARSAL_RECORDS_PER_S: f64 = 5_000.0;
@@ -95,11 +96,11 @@ pub(super) fn lasting(options: &LoadOptions, duration: Duration) -> LoadOptions 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::resolve::settle;
+    use crate::bench::resolve::resolve_load;
     use crate::bench::{builtin, workload};
 
     fn resolved(workload: &str) -> ResolvedLoad {
-        settle(&LoadOptions::default(), &workload::parse(workload).unwrap(), String::new())
+        resolve_load(&LoadOptions::default(), &workload::parse(workload).unwrap(), String::new())
     }
 
     #[test]
@@ -107,7 +108,7 @@ mod tests {
         for (name, text) in builtin::workloads() {
             let measured = resolved(&format!("topic = 'mine'\n{text}"));
             let options = lasting(&rehearsal(&measured, true).expect(name), Duration::from_secs(1));
-            let plan = settle(&options, &LoadOptions::default(), "warm".to_owned()).plan;
+            let plan = resolve_load(&options, &LoadOptions::default(), "warm".to_owned()).plan;
 
             assert_eq!(plan.check(), Ok(()), "{name}");
             assert_eq!((plan.topic.as_str(), plan.duration.as_secs()), ("warm", 1), "{name}");

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use client::security::secrets::redacted;
-
-use crate::bench::quantity::DurationArg;
-use crate::report::faults::{FaultCommand, FaultEffect};
-use crate::report::{folder, terminal};
+use report::folder;
+use report::traffic::faults::{FaultCommand, FaultEffect};
+use text::quantity::DurationArg;
+use text::terminal;
 
 /// The value of `--at`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,15 +15,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
+use command::CommandRun;
 use load::plan::Plan;
 use load::{Phase, Progress};
+use report::run::document::RunReport;
+use report::traffic::faults::{FaultCommand, Faults};
+use text::exit::UsageError;
+use text::quantity::DurationArg;
 
-use super::quantity::DurationArg;
 use super::slo::Slo;
-use crate::exit::UsageError;
-use crate::report::faults::{FaultCommand, Faults};
-use crate::report::json::RunReport;
-use command::CommandRun;
 pub use command::ScheduledCommand;
 use recovery::RecoveryTracker;
 

@@ -10,8 +10,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use load::histogram_math;
 use load::interval::Interval;
-
-use crate::report::faults::{FaultEffect, FaultPeriod, NormalRange};
+use report::traffic::faults::{FaultEffect, FaultPeriod, NormalRange};
 
 /// How many of the intervals before the first command define the normal range.
 const BASELINE_INTERVALS: usize = 300;

@@ -23,12 +23,12 @@ use anyhow::{Context, bail, ensure};
 use load::plan::{Arrivals, FetchLimits, KeySpread, Mode, StartAt, TransactionSize};
 use load::stamp::STAMP_BYTES;
 use serde::Deserialize;
+use text::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange};
 use yaml::parse;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange, TransactionSizeArg};
 use super::topic_profile::TopicProfileArg;
-pub use text::input::is_yaml as is_omb; // ALIAS
+use crate::quantity::TransactionSizeArg;
 
 /// Maximum size of a workload or driver file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -54,7 +54,7 @@ const REDPANDA_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default)]
 pub struct Omb {
     /// The translated load options.
-    pub knobs: LoadOptions,
+    pub load_options: LoadOptions,
     /// Whether to search for the highest sustainable rate, as `producerRate: 0` requests.
     pub search: bool,
     /// One sentence for each way in which the translated load differs from the OMB files.
@@ -244,7 +244,7 @@ impl Omb {
         let all = |n: u32| (n as usize).saturating_mul(w.topics as usize);
         let groups = w.subscriptions_per_topic as usize;
         let reads = groups > 0 && w.consumer_per_subscription > 0;
-        self.knobs = LoadOptions {
+        self.load_options = LoadOptions {
             name: w.name.clone().or(stem),
             mode: Some(if reads { Mode::Both } else { Mode::Produce }),
             topics: Some(w.topics as usize),
@@ -275,8 +275,8 @@ impl Omb {
                 bail!("consumerBacklogSizeGB requires at least one consumer");
             }
             // In OMB, a GB is 2^30 bytes.
-            self.knobs.preload = Some(Bytes(w.consumer_backlog_size_gb.saturating_mul(1 << 30)));
-            self.knobs.start_at = Some(StartAt::Start);
+            self.load_options.preload = Some(Bytes(w.consumer_backlog_size_gb.saturating_mul(1 << 30)));
+            self.load_options.start_at = Some(StartAt::Start);
             self.note("the backlog is written at full speed before the run, not at producerRate with paused consumers");
             if w.backlog_drain_ratio.is_some_and(|ratio| ratio < 1.0) {
                 self.note(
@@ -291,11 +291,11 @@ impl Omb {
     fn take_sizes(&mut self, w: &Workload) -> anyhow::Result<()> {
         let Some(weights) = w.size_distribution() else {
             let size = w.message_size.context("messageSize or messageSizeDistribution is missing")?;
-            self.knobs.record_size = Some(SizeRange { min: size, max: size }.into());
+            self.load_options.record_size = Some(SizeRange { min: size, max: size }.into());
             return Ok(());
         };
         let (sizes, raised) = sizes::record_sizes(weights).context("messageSizeDistribution")?;
-        self.knobs.record_size = Some(sizes);
+        self.load_options.record_size = Some(sizes);
         if raised {
             self.note(format!("the smallest records are raised to {STAMP_BYTES} bytes for the data check"));
         }
@@ -305,33 +305,33 @@ impl Omb {
     fn take_rate(&mut self, w: &Workload) -> anyhow::Result<()> {
         match (&w.producer_rate_list, w.producer_rate) {
             (Some(entries), _) => {
-                self.knobs.rate_plan = Some(rates::rate_plan(entries).context("producerRateList")?);
+                self.load_options.rate_plan = Some(rates::rate_plan(entries).context("producerRateList")?);
                 self.note(format!(
                     "producerRateList starts with the measurement, whatever the time of day, and each ramp has {} steps",
                     rates::RAMP_STEPS
                 ));
             }
             (None, Some(rate)) if rate >= UNTHROTTLED => {
-                self.knobs.depth = Some(5);
+                self.load_options.depth = Some(5);
                 self.note(format!("producerRate {rate} is treated as unlimited (closed loop)"));
             }
             (None, Some(0.0)) => self.search = true,
-            (None, Some(rate)) => self.knobs.rate = Some(rate),
+            (None, Some(rate)) => self.load_options.rate = Some(rate),
             (None, None) => bail!("producerRate or producerRateList is missing"),
         }
-        let unthrottled = self.knobs.depth.is_some();
+        let unthrottled = self.load_options.depth.is_some();
         match w.key_distributor {
             KeyDistributor::NoKey => {}
-            KeyDistributor::RandomNano => self.knobs.keys = Some(KEYS),
+            KeyDistributor::RandomNano => self.load_options.keys = Some(KEYS),
             KeyDistributor::KeyRoundRobin => {
-                self.knobs.keys = Some(KEYS);
+                self.load_options.keys = Some(KEYS);
                 if unthrottled {
                     self.note(
                         "in a closed loop, partitions are filled round-robin and keys are chosen at random \
                          within each partition",
                     );
                 } else {
-                    self.knobs.key_spread = Some(KeySpread::RoundRobin);
+                    self.load_options.key_spread = Some(KeySpread::RoundRobin);
                 }
             }
         }
@@ -340,16 +340,16 @@ impl Omb {
 
     fn take_payload(&mut self, w: &Workload, path: &Path) {
         if w.use_randomized_payloads {
-            self.knobs.random_share = Some(Fraction(w.random_bytes_ratio.clamp(0.0, 1.0)));
-            self.knobs.payload_pool = w.randomized_payload_pool_size.filter(|size| *size > 0);
+            self.load_options.random_share = Some(Fraction(w.random_bytes_ratio.clamp(0.0, 1.0)));
+            self.load_options.payload_pool = w.randomized_payload_pool_size.filter(|size| *size > 0);
         } else if w.size_distribution().is_some() {
             // With a size distribution, OMB ignores the payload file and sends zeros.
-            self.knobs.random_share = Some(Fraction(0.0));
+            self.load_options.random_share = Some(Fraction(0.0));
         } else if let Some(file) = &w.payload_file {
             // The path is relative to the root of OMB's checkout.
             let folders = path.ancestors().skip(1).chain([Path::new("")]);
             match folders.map(|folder| folder.join(file)).find(|path| path.is_file()) {
-                Some(found) => self.knobs.payload_file = Some(found.to_string_lossy().into_owned()),
+                Some(found) => self.load_options.payload_file = Some(found.to_string_lossy().into_owned()),
                 None => self.missing_payload = Some(file.clone()),
             }
         }
@@ -357,18 +357,18 @@ impl Omb {
 
     fn take_driver(&mut self, d: &Driver, replicas_max: Option<i16>) -> anyhow::Result<()> {
         self.take_driver_class(d)?;
-        self.knobs.replication_factor =
+        self.load_options.replication_factor =
             d.replication_factor.map(|n| self.cap_replicas("replicationFactor", n, replicas_max));
         for (name, mut value) in clients::read(&d.topic_config) {
             if name == "min.insync.replicas" {
                 let replicas = value.parse().with_context(|| format!("{name}={value}"))?;
                 value = self.cap_replicas(&name, replicas, replicas_max).to_string();
             }
-            self.knobs.topic_config.push(SettingArg { name, value });
+            self.load_options.topic_config.push(SettingArg { name, value });
         }
         let ignored =
-            clients::apply(&mut self.knobs, &d.common_config, &d.producer_config, &d.consumer_config)?;
-        self.notes.extend(super::properties::depth_note(&self.knobs));
+            clients::apply(&mut self.load_options, &d.common_config, &d.producer_config, &d.consumer_config)?;
+        self.notes.extend(super::properties::depth_note(&self.load_options));
         if !ignored.is_empty() {
             self.note(format!(
                 "ignored client settings that do not apply to this load generator: {}",
@@ -389,12 +389,12 @@ impl Omb {
                 "driverClass {class} is not a Kafka or Redpanda driver; only the Kafka protocol is supported"
             );
         }
-        self.knobs.commit_interval = Some(DurationArg(REDPANDA_COMMIT_INTERVAL));
+        self.load_options.commit_interval = Some(DurationArg(REDPANDA_COMMIT_INTERVAL));
         if class.ends_with(".tx.RedpandaBenchmarkDriver") {
             // Despite its name, `requestsPerTransaction` counts records.
             let records =
                 d.requests_per_transaction.context("this driverClass requires requestsPerTransaction")?;
-            self.knobs.transactional = Some(TransactionSizeArg(TransactionSize::Records(records)));
+            self.load_options.transactional = Some(TransactionSizeArg(TransactionSize::Records(records)));
             self.note(
                 "consumers use read_committed, so end-to-end latency includes the transaction's commit",
             );

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use load::plan::Stage;
 
-use crate::bench::quantity::RatePlan;
+use crate::quantity::RatePlan;
 
 /// The number of constant-rate steps that approximate a linear rate change. Ten steps keep the error within 5 % of
 /// the change, and the plan short enough to print.

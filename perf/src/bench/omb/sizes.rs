@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use load::stamp::STAMP_BYTES;
 
-use crate::bench::quantity::RecordSizes;
+use crate::quantity::RecordSizes;
 
 /// Converts each range to its midpoint, which is the size that OMB sends. Also returns whether a size was raised to
 /// the minimum that the data check needs.

@@ -5,14 +5,14 @@ use client::group::GroupProtocol;
 use load::plan::{Acks, Pace, Plan};
 
 use super::*;
-use crate::bench::resolve::settle;
+use crate::bench::resolve::resolve_load;
 
 fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/omb").join(name)
 }
 
 fn plan(omb: &Omb) -> Plan {
-    let plan = settle(&LoadOptions::default(), &omb.knobs, String::new()).plan;
+    let plan = resolve_load(&LoadOptions::default(), &omb.load_options, String::new()).plan;
     assert_eq!(plan.check(), Ok(()));
     plan
 }
@@ -32,28 +32,28 @@ fn backlog_workload_and_driver_are_read_unmodified() {
     assert_eq!((p.fetch.partition_max_bytes, p.replication, p.duration.as_secs()), (10_485_760, 1, 300));
     let configs: Vec<String> = p.topic_configs.iter().map(|(n, v)| format!("{n}={v}")).collect();
     assert_eq!(configs, ["min.insync.replicas=1", "flush.messages=1", "flush.ms=0"]);
-    assert!(omb.knobs.payload_file.is_some_and(|file| file.ends_with("payload-1Kb.data")));
+    assert!(omb.load_options.payload_file.is_some_and(|file| file.ends_with("payload-1Kb.data")));
     let notes = omb.notes.join("\n");
     for said in ["replicationFactor 3", "min.insync.replicas 2", "bootstrap.servers", "auto.offset.reset"] {
         assert!(notes.contains(said), "{said} in {notes}");
     }
     let foreign = read(&file("workloads/backlog.yaml"), Some(&driver), None).expect("OMB's files");
-    assert_eq!(foreign.knobs.replication_factor, Some(3));
-    assert!(foreign.knobs.topic_config.iter().any(|pair| pair.name == "min.insync.replicas"));
+    assert_eq!(foreign.load_options.replication_factor, Some(3));
+    assert!(foreign.load_options.topic_config.iter().any(|pair| pair.name == "min.insync.replicas"));
 }
 
 #[test]
 fn windows_encodings_and_line_endings_are_accepted() {
     let source = std::fs::read_to_string(file("workloads/max-rate.yaml")).expect("a file");
-    let plain = read(&file("workloads/max-rate.yaml"), None, Some(1)).expect("OMB's file").knobs;
+    let plain = read(&file("workloads/max-rate.yaml"), None, Some(1)).expect("OMB's file").load_options;
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("max-rate.YAML");
     let windows = format!("\u{feff}{}", source.replace('\n', "\r\n"));
     let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [windows.clone().into_bytes(), utf16] {
         std::fs::write(&path, bytes).expect("written");
-        assert!(is_omb(&path));
-        let again = read(&path, None, Some(1)).expect("the same file").knobs;
+        assert!(text::input::is_yaml(&path));
+        let again = read(&path, None, Some(1)).expect("the same file").load_options;
         assert_eq!(format!("{again:?}"), format!("{plain:?}"));
     }
 }
@@ -66,9 +66,9 @@ fn a_max_rate_workload_is_a_closed_loop_that_keeps_its_topics_and_subscriptions(
     let groups = p.membership.expect("consumer groups");
     assert_eq!((p.topics, groups.per_topic, p.payload_pool), (10, true, Some(1000)));
     assert_eq!((groups.protocol, groups.commit_interval), (GroupProtocol::Classic, Duration::ZERO));
-    let settings = settle(&LoadOptions::default(), &omb.knobs, String::new()).settings;
+    let settings = resolve_load(&LoadOptions::default(), &omb.load_options, String::new()).settings;
     assert!(settings.iter().any(|setting| setting.name == "load.omb-revision"));
-    assert_eq!(omb.knobs.random_share, Some(Fraction(0.5)));
+    assert_eq!(omb.load_options.random_share, Some(Fraction(0.5)));
     assert_eq!(omb.notes.len(), 1, "{:?}", omb.notes);
     assert!(read(&file("workloads/search.yaml"), None, Some(1)).expect("OMB's file").search);
 }

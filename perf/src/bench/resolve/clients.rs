@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use load::plan::{FetchLimits, Mode, Plan, ProducerLimits};
+use report::run::data::Origin;
+use text::quantity::{Bytes, DurationArg};
 
 use super::OptionResolver;
-use crate::bench::quantity::{Bytes, DurationArg};
-use crate::report::data::Origin;
 
 /// Resolves the batch size. Client properties may lower it, unless a flag sets it.
 pub(super) fn batch_bytes(p: &mut OptionResolver<'_>) -> usize {

@@ -15,16 +15,14 @@ use load::plan::{
 };
 use load::schedule;
 use load::warm::WarmRule;
+use report::run::data::{self, LoadSettings, Origin, Setting};
+use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg, SizeRange};
 
 use self::clients::{batch_bytes, fetch_limits, producer_limits};
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::quantity::{
-    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, SettingArg, SizeRange, ThreadsArg,
-    TransactionSizeArg,
-};
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
-use crate::report::data::{self, LoadSettings, Origin, Setting};
+use crate::quantity::{AcksArg, RatePlan, ThreadsArg, TransactionSizeArg};
 
 /// Default rate in records per second, low enough for any disk.
 const RATE_DEFAULT: f64 = 20_000.0;
@@ -141,7 +139,7 @@ impl OptionResolver<'_> {
 
 /// Resolves the options of a run. `topic` is the default topic name.
 #[must_use]
-pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> ResolvedLoad {
+pub fn resolve_load(flags: &LoadOptions, file: &LoadOptions, topic: String) -> ResolvedLoad {
     let mut p = OptionResolver { flags, file, settings: Vec::new() };
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
@@ -180,7 +178,7 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
             .name
             .as_deref()
             .or(file.name.as_deref())
-            .unwrap_or(crate::report::identity::DEFAULT_WORKLOAD)
+            .unwrap_or(report::identity::DEFAULT_WORKLOAD)
             .to_string(),
         slos: slos(&mut p),
         payload_file: p.maybe("payload-file", |k| &k.payload_file).map(PathBuf::from),
@@ -461,34 +459,35 @@ mod tests {
 
     use super::*;
 
-    fn knobs(toml: &str) -> LoadOptions {
+    fn load_options(toml: &str) -> LoadOptions {
         crate::bench::workload::parse(toml).expect("a workload")
     }
 
     #[test]
     fn default_load_is_an_open_loop_at_a_moderate_rate() {
-        let settled = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_string());
-        let plan = &settled.plan;
+        let resolved_load = resolve_load(&LoadOptions::default(), &LoadOptions::default(), "t".to_string());
+        let plan = &resolved_load.plan;
         assert_eq!(plan.check(), Ok(()));
         assert_eq!(plan.pace, Pace::Open { records_per_s: 20_000.0, arrivals: Arrivals::Poisson });
         assert_eq!((plan.mode, plan.duration.as_secs(), plan.warm_up.as_secs()), (Mode::Both, 30, 5));
         assert_eq!(plan.acks, Acks::All);
         assert_eq!((plan.bytes_max, plan.threads, plan.topics), (u64::MAX, 1, 1));
         assert_eq!((plan.membership, plan.request_bytes, plan.idempotence), (None, None, false));
-        assert!(settled.settings.iter().all(|s| matches!(s.origin, Origin::Default | Origin::Derived)));
+        assert!(resolved_load.settings.iter().all(|s| matches!(s.origin, Origin::Default | Origin::Derived)));
     }
 
     #[test]
     fn flags_override_the_workload_which_overrides_defaults() {
-        let file = knobs("name = 'x'\nrate = 500\npartitions = 16\nacks = 1\nrecord-size = '100..200'");
-        let flags = knobs("partitions = 3");
-        let settled = settle(&flags, &file, "t".to_string());
+        let file =
+            load_options("name = 'x'\nrate = 500\npartitions = 16\nacks = 1\nrecord-size = '100..200'");
+        let flags = load_options("partitions = 3");
+        let resolved_load = resolve_load(&flags, &file, "t".to_string());
         assert_eq!(
-            (settled.plan.partitions, settled.plan.acks, settled.name.as_str()),
+            (resolved_load.plan.partitions, resolved_load.plan.acks, resolved_load.name.as_str()),
             (3, Acks::Leader, "x")
         );
-        assert_eq!(settled.plan.sizes, Sizes { min: 100, max: 200 });
-        let origin = |name: &str| settled.settings.iter().find(|s| s.name == name).map(|s| s.origin);
+        assert_eq!(resolved_load.plan.sizes, Sizes { min: 100, max: 200 });
+        let origin = |name: &str| resolved_load.settings.iter().find(|s| s.name == name).map(|s| s.origin);
         assert_eq!(origin("load.partitions"), Some(Origin::Flag));
         assert_eq!(origin("load.rate"), Some(Origin::Workload));
         assert_eq!(origin("load.seed"), Some(Origin::Default));
@@ -496,7 +495,9 @@ mod tests {
 
     #[test]
     fn a_depth_without_a_rate_is_a_closed_loop() {
-        let pace = |flags: &str, file: &str| settle(&knobs(flags), &knobs(file), String::new()).plan.pace;
+        let pace = |flags: &str, file: &str| {
+            resolve_load(&load_options(flags), &load_options(file), String::new()).plan.pace
+        };
         assert_eq!(pace("depth = 8", ""), Pace::Closed);
         assert_eq!(pace("depth = 8", "rate = 100"), Pace::Closed);
         assert_eq!(pace("rate = 0", ""), Pace::Closed);
@@ -507,31 +508,36 @@ mod tests {
 
     #[test]
     fn rate_plan_uses_its_mean_rate_and_rate_of_max_is_resolved_later() {
-        let settled = settle(
-            &knobs("rate-plan = '1000 for 10s, 4000 for 10s'\nduration = 20"),
-            &knobs("rate = 5"),
+        let resolved_load = resolve_load(
+            &load_options("rate-plan = '1000 for 10s, 4000 for 10s'\nduration = 20"),
+            &load_options("rate = 5"),
             String::new(),
         );
         assert!(
-            matches!(settled.plan.pace, Pace::Open { records_per_s: 2_500.0, .. }),
+            matches!(resolved_load.plan.pace, Pace::Open { records_per_s: 2_500.0, .. }),
             "{:?}",
-            settled.plan.pace
+            resolved_load.plan.pace
         );
-        assert_eq!((settled.plan.stages.len(), settled.plan.check()), (2, Ok(())));
-        let share =
-            settle(&LoadOptions::default(), &knobs("rate-of-max = '50%'\ndepth = 4"), String::new()).plan;
+        assert_eq!((resolved_load.plan.stages.len(), resolved_load.plan.check()), (2, Ok(())));
+        let share = resolve_load(
+            &LoadOptions::default(),
+            &load_options("rate-of-max = '50%'\ndepth = 4"),
+            String::new(),
+        )
+        .plan;
         assert_eq!((share.pace, share.depth), (Pace::OfMax { share: 0.5, arrivals: Arrivals::Poisson }, 4));
     }
 
     #[test]
     fn topic_config_flags_override_the_workload_by_name() {
-        let file =
-            knobs("relaxed = 7\n[topic-config]\n'flush.messages' = 1\n'segment.bytes' = 5\n'flush.ms' = 3");
+        let file = load_options(
+            "relaxed = 7\n[topic-config]\n'flush.messages' = 1\n'segment.bytes' = 5\n'flush.ms' = 3",
+        );
         let flags = LoadOptions {
             topic_config: vec!["segment.bytes=9".parse().expect("a pair")],
             ..LoadOptions::default()
         };
-        let plan = settle(&flags, &file, String::new()).plan;
+        let plan = resolve_load(&flags, &file, String::new()).plan;
         let text: Vec<String> = plan.topic_configs.iter().map(|(n, v)| format!("{n}={v}")).collect();
         assert_eq!(text, ["flush.ms=3", "segment.bytes=9", "flush.messages=7"]);
     }
@@ -539,7 +545,8 @@ mod tests {
     #[test]
     fn the_promise_option_sets_flush_messages_and_flags_override_the_workload() {
         let messages = |flags: &str, file: &str| {
-            let mut configs = settle(&knobs(flags), &knobs(file), String::new()).plan.topic_configs;
+            let mut configs =
+                resolve_load(&load_options(flags), &load_options(file), String::new()).plan.topic_configs;
             configs.retain(|(name, _)| name == "flush.messages");
             configs.pop().map(|(_, value)| value)
         };
@@ -551,8 +558,12 @@ mod tests {
 
     #[test]
     fn a_rate_in_megabytes_uses_the_weighted_mean_record_size() {
-        let plan =
-            settle(&knobs("mb-rate = 1\nrecord-size = '100:9,1100:1'"), &knobs(""), String::new()).plan;
+        let plan = resolve_load(
+            &load_options("mb-rate = 1\nrecord-size = '100:9,1100:1'"),
+            &load_options(""),
+            String::new(),
+        )
+        .plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 5_000.0, .. }), "{:?}", plan.pace);
         assert_eq!(load_settings(&plan).record_bytes, 200);
     }
@@ -567,7 +578,7 @@ mod tests {
             ("[[topic-profile]]\ncompression = 'lz4'", true),
             ("[topic-config]\n'compression.type' = 'zstd'", true),
         ] {
-            let settings = settle(&knobs(""), &knobs(file), String::new()).settings;
+            let settings = resolve_load(&load_options(""), &load_options(file), String::new()).settings;
             assert_eq!(settings.iter().any(|s| s.name == "load.values"), expected, "{file}");
         }
     }
@@ -575,7 +586,10 @@ mod tests {
     #[test]
     fn fetch_limits_must_fit_a_fetch_request() {
         for file in ["fetch-max-bytes = '2GiB'", "fetch-max-wait = '500us'", "fetch-max-wait = '6m'"] {
-            assert!(settle(&knobs(""), &knobs(file), String::new()).plan.check().is_err(), "{file}");
+            assert!(
+                resolve_load(&load_options(""), &load_options(file), String::new()).plan.check().is_err(),
+                "{file}"
+            );
         }
     }
 }

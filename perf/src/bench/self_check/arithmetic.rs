@@ -14,8 +14,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use load::interval::LatencyKind;
 use load::recorder::Measurements;
-
-use crate::report::quantile::value_ns;
+use report::latency::quantile::value_ns;
 
 /// Maximum relative error between the measured and the theoretical percentile.
 pub(super) const TOLERANCE: f64 = 0.02;

@@ -12,6 +12,8 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use arithmetic::{Row, TOLERANCE, elsewhere_max_us, theoretical_latency};
+use deploy::topology::separate_cpu;
 use deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment};
 use hdrhistogram::Histogram;
 use load::cpus::usable_cpus;
@@ -19,15 +21,13 @@ use load::interval::LatencyKind;
 use load::plan::{Arrivals, Mode};
 use load::{Outcome, Phase};
 use rustix::process::{Pid, Signal, kill_process};
+use text::exit;
+use text::quantity::{Bytes, DurationArg, SizeRange};
+use text::{default_dirs, units};
 
 use super::load_options::LoadOptions;
-use super::quantity::{Bytes, DurationArg, SizeRange};
 use super::{disk, resolve};
-use crate::default_dirs;
-use crate::exit;
-use crate::report::units;
-use crate::topology::separate_cpu;
-use arithmetic::{Row, TOLERANCE, elsewhere_max_us, theoretical_latency};
+use crate::exit_code;
 
 /// Interval length, matching that of tools that average percentiles.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -103,7 +103,7 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     let (outcome, stopped) = observe(args)?;
     if let Some(failure) = &outcome.failure {
         eprintln!("ringlog: the run failed: {failure}");
-        return Ok(exit::of_load(failure));
+        return Ok(exit_code::of_load(failure));
     }
     if outcome.interrupted {
         return Ok(exit::INTERRUPTED);
@@ -135,7 +135,7 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
 
 /// Runs the load, and returns its outcome and the actual length of the pause.
 fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
-    let knobs = LoadOptions {
+    let load_options = LoadOptions {
         mode: Some(Mode::Produce),
         rate: Some(args.rate),
         arrivals: Some(Arrivals::Fixed),
@@ -147,7 +147,8 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
         producers: Some(4),
         ..LoadOptions::default()
     };
-    let mut plan = resolve::settle(&knobs, &LoadOptions::default(), "ringlog-self-check".to_string()).plan;
+    let mut plan =
+        resolve::resolve_load(&load_options, &LoadOptions::default(), "ringlog-self-check".to_string()).plan;
     plan.interval = INTERVAL;
     plan.check().map_err(exit::UsageError::because)?;
     let cpus = usable_cpus();

@@ -1,6 +1,6 @@
 //! Chooses the next rate of a search, and the rates to repeat.
 
-use crate::report::curve::{CurvePoint, LimitingFactor, RateStatus, bracket, is_futile};
+use report::curve::{CurvePoint, LimitingFactor, RateStatus, bracket, is_futile};
 
 /// The next run of a sweep.
 #[derive(Debug, PartialEq)]

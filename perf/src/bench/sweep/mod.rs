@@ -1,27 +1,27 @@
 //! One system under several rates: `ringlog bench search` and `ringlog bench curve`.
 //!
-//! Each rate is a whole run with its own topics and subdirectory. [`crate::report::curve`] decides whether it passed.
+//! Each rate is a whole run with its own topics and subdirectory. [`report::curve`] decides whether it passed.
 //!
 //! | File | Purpose |
 //! |---|---|
 //! | `runner` | Runs the rates and saves the results |
 //! | `bisection` | Chooses the next rate of a search, and the rates to repeat |
-//! | `text` | Terminal output |
+//! | `summary` | Terminal output |
 
 mod bisection;
 mod runner;
-mod text;
+mod summary;
 
 use anyhow::bail;
+use report::curve::{CurveKind, POINTS_MAX};
+use report::latency::quantile::{P99, PercentileSpec};
+use runner::{Rate, Sweep};
+use text::exit;
+use text::quantity::Fraction;
 
 use super::BenchArgs;
 use super::limit::{LatencyLimit, SearchLimit};
 use super::load_options::rate;
-use super::quantity::Fraction;
-use crate::exit;
-use crate::report::curve::{CurveKind, POINTS_MAX};
-use crate::report::quantile::{P99, PercentileSpec};
-use runner::{Rate, Sweep};
 
 /// The default of `--steps`.
 const STEPS: usize = 16;
@@ -96,7 +96,7 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
     let limit = match &args.limit {
         SearchLimit::Response(limit) => Some(*limit),
         SearchLimit::Other(slo) => {
-            bench.knobs.slo.insert(0, slo.clone());
+            bench.load_options.slo.insert(0, slo.clone());
             None
         }
     };
@@ -142,7 +142,7 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
 
 /// The maximum number of rates, apart from the one that a rate flag adds.
 fn points_max(args: &BenchArgs) -> usize {
-    POINTS_MAX - usize::from(args.knobs.is_paced())
+    POINTS_MAX - usize::from(args.load_options.is_paced())
 }
 
 /// The number of trials of each deciding rate. A single rate is a spot check and cannot locate the capacity.

@@ -8,18 +8,18 @@ use load::CALIBRATION;
 use load::clock::wall_ms;
 use load::plan::Pace;
 use render::page::Banner;
+use report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
+use text::exit;
+use text::quantity::{DurationArg, Fraction};
+use text::terminal;
 
 use super::bisection::{self, Trial};
-use super::text;
+use super::summary;
 use crate::bench::experiment::{self, Experiment};
 use crate::bench::limit::LatencyLimit;
 use crate::bench::load_options::LoadOptions;
-use crate::bench::quantity::{DurationArg, Fraction};
 use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
-use crate::exit;
-use crate::report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
-use crate::report::terminal;
 
 /// The default duration and warm-up of the run at each rate. They are shorter than for a single benchmark, because a
 /// sweep has many runs.
@@ -41,7 +41,7 @@ const CLOSED_LOOP: Rate = Rate::Records(0.0);
 
 pub(super) struct Sweep {
     experiment: Experiment,
-    knobs: LoadOptions,
+    load_options: LoadOptions,
     json: bool,
     distributed: bool,
     kind: CurveKind,
@@ -68,10 +68,10 @@ impl Sweep {
         experiment::check_options_apply(args, &[args])?;
         let mut experiment = Experiment::open(vec![(String::new(), args.clone())], None)?;
         let session = &mut experiment.variants[0].session;
-        let mut knobs = args.knobs.clone();
-        session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
+        let mut load_options = args.load_options.clone();
+        session.default_times(&mut load_options, POINT_WINDOW, POINT_WARM_UP);
 
-        let flag_rate = flag_rate(session, &knobs)?;
+        let flag_rate = flag_rate(session, &load_options)?;
         let largest = match (largest, flag_rate) {
             (_, None) => largest,
             (Rate::Records(listed), Some(Rate::Records(flag))) if flag > 0.0 => {
@@ -81,7 +81,7 @@ impl Sweep {
         };
         let distributed = !args.ssh.hosts.is_empty();
         let largest = if distributed && matches!(largest, Rate::OfMax(_)) { CLOSED_LOOP } else { largest };
-        let largest = session.settle(&at(&knobs, largest), None)?;
+        let largest = session.resolve_load(&at(&load_options, largest), None)?;
         if !largest.plan.mode.produces() {
             bail!(exit::UsageError::new(
                 "search and curve vary the produce rate; use --mode both or produce"
@@ -108,7 +108,7 @@ impl Sweep {
         Ok(Sweep {
             queue_capacity: processing_time.map(|time| plan.consumers as f64 / time.as_secs_f64()),
             experiment,
-            knobs,
+            load_options,
             json: args.json,
             distributed,
             kind,
@@ -192,14 +192,14 @@ impl Sweep {
         // Disable the simulated processing time, or the share consumers would take far too long to consume the
         // records of a closed loop.
         let processing_time = self.queue_capacity.map(|_| DurationArg(Duration::ZERO));
-        let knobs = LoadOptions {
+        let load_options = LoadOptions {
             processing_time,
             duration: Some(DurationArg(CALIBRATION)),
-            ..at(&self.knobs, CLOSED_LOOP)
+            ..at(&self.load_options, CLOSED_LOOP)
         };
         let session = &mut self.experiment.variants[0].session;
-        let settled = session.settle(&knobs, Some(0))?;
-        let (run, outcome) = session.measure(&knobs, settled, Some("maximum"))?;
+        let resolved_load = session.resolve_load(&load_options, Some(0))?;
+        let (run, outcome) = session.measure(&load_options, resolved_load, Some("maximum"))?;
 
         let failed =
             || format!("cannot measure the maximum rate; see {}", session.out().join("maximum").display());
@@ -225,7 +225,7 @@ impl Sweep {
             }
             rate => rate,
         };
-        let (name, run, outcome) = self.experiment.measure(0, &at(&self.knobs, rate))?;
+        let (name, run, outcome) = self.experiment.measure(0, &at(&self.load_options, rate))?;
         let session = &self.experiment.variants[0].session;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
         self.interrupted |= outcome.interrupted;
@@ -252,7 +252,7 @@ impl Sweep {
             None => document.points.push(point.clone()),
         }
         document.conclude();
-        terminal::note(&text::line(document, &point));
+        terminal::note(&summary::line(document, &point));
         terminal::note(&format!("   {}", run.document.limited_by()));
         outcome.failure.map_or(Ok(!self.interrupted), |failure| Err(failure.into()))
     }
@@ -267,7 +267,7 @@ impl Sweep {
         if self.json {
             println!("{}", serde_json::to_string_pretty(&document)?);
         } else {
-            terminal::print(&text::summary(&document));
+            terminal::print(&summary::summary(&document));
             println!("report  {}", out.join("index.html").display());
         }
         match result.and(stopped) {
@@ -279,18 +279,18 @@ impl Sweep {
     }
 }
 
-/// Returns the rate that the flags in `knobs` request. A workload's rate does not count, because the sweep replaces it.
-fn flag_rate(session: &BenchSession, knobs: &LoadOptions) -> anyhow::Result<Option<Rate>> {
-    if knobs.rate_plan.is_some() {
+/// Returns the rate that the flags in `load_options` request. A workload's rate does not count, because the sweep replaces it.
+fn flag_rate(session: &BenchSession, load_options: &LoadOptions) -> anyhow::Result<Option<Rate>> {
+    if load_options.rate_plan.is_some() {
         bail!(exit::UsageError::new(
             "search and curve test constant rates; drop --rate-plan, or use it with plain `ringlog bench`"
         ));
     }
-    if knobs.rate.is_none() && knobs.mb_rate.is_none() {
-        return Ok(knobs.rate_of_max.as_ref().map(|share| Rate::OfMax(share.0)));
+    if load_options.rate.is_none() && load_options.mb_rate.is_none() {
+        return Ok(load_options.rate_of_max.as_ref().map(|share| Rate::OfMax(share.0)));
     }
 
-    Ok(Some(match session.settle(knobs, None)?.plan.pace {
+    Ok(Some(match session.resolve_load(load_options, None)?.plan.pace {
         Pace::Open { records_per_s, .. } => Rate::Records(records_per_s),
         Pace::Closed | Pace::OfMax { .. } => CLOSED_LOOP,
     }))
@@ -301,12 +301,12 @@ fn save(out: &Path, document: &CurveDocument, banner: &Banner) -> anyhow::Result
         .with_context(|| format!("cannot write curve.json to {}", out.display()))
 }
 
-/// Returns `knobs` with all rate options replaced by `rate`.
-fn at(knobs: &LoadOptions, rate: Rate) -> LoadOptions {
-    let mut knobs = knobs.clone().unpaced();
+/// Returns `load_options` with all rate options replaced by `rate`.
+fn at(load_options: &LoadOptions, rate: Rate) -> LoadOptions {
+    let mut load_options = load_options.clone().unpaced();
     match rate {
-        Rate::Records(records_per_s) => knobs.rate = Some(records_per_s),
-        Rate::OfMax(share) => knobs.rate_of_max = Some(Fraction(share)),
+        Rate::Records(records_per_s) => load_options.rate = Some(records_per_s),
+        Rate::OfMax(share) => load_options.rate_of_max = Some(Fraction(share)),
     }
-    knobs
+    load_options
 }

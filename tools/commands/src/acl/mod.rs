@@ -14,14 +14,14 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use client::Client;
+use entry::{AclEntry, DENY, HEADS};
+use flags::AclFlags;
 use text::exit::UsageError;
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::output::{OutputArgs, confirm, print_json};
 use super::table::{counted, table};
-use entry::{AclEntry, DENY, HEADS};
-use flags::AclFlags;
 
 /// The arguments of `ringlog acl`.
 #[derive(Args, Clone, Debug)]

@@ -30,6 +30,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use model::Workload;
+use observer::{Observer, TopicFilter};
 use text::exit::{INTERRUPTED, PreconditionError, UsageError};
 use text::quantity::{Bytes, DurationArg};
 
@@ -37,8 +39,6 @@ use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::output::OutputArgs;
 use super::pattern::Pattern;
-use model::Workload;
-use observer::{Observer, TopicFilter};
 
 /// The end of the command's help.
 pub const AFTER_HELP: &str = "\

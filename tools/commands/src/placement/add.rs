@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use text::exit;
 
 use super::ReassignmentArgs;
 use super::decommission::{CORDONED, cordon};
@@ -13,7 +14,6 @@ use super::rebalance::spread;
 use crate::cluster::Cluster;
 use crate::config::change::ConfigChange;
 use crate::output::OutputFormat;
-use text::exit;
 
 /// The arguments of `ringlog cluster add`.
 #[derive(Args, Clone, Debug)]

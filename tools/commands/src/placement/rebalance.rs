@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 
 use clap::Args;
+use text::exit;
 
 use super::ReassignmentArgs;
 use super::execute::{PlanOutcome, execute, patiently, take_back, wait_for_reassignments};
@@ -13,7 +14,6 @@ use crate::cluster::Cluster;
 use crate::output::{OutputFormat, print_json};
 use crate::reassign::moves;
 use crate::table::{counted, terminal_columns};
-use text::exit;
 
 const ABOUT_STOPPING: &str = "\
 Ctrl-C cancels the reassignments in progress and removes this run's throttles.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use report::host::usage::{BrokerProcessUsage, HostInterval, HostRates, HostRole, HostUsage, rounded};
+
 use super::counters::{DiskCounters, HostCounters, InterfaceCounters};
 use super::devices::HostDevices;
 use crate::host::cpu::worst_steal;
-use report::host::usage::{BrokerProcessUsage, HostInterval, HostRates, HostRole, HostUsage, rounded};
 
 /// CPU time advances in ticks of 10 ms, so shorter intervals would show mostly rounding errors.
 const INTERVAL_S_MIN: f64 = 0.5;

@@ -19,12 +19,12 @@ mod tests;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use deploy::{BrokerHost, Cluster};
-
-use self::sampler::HostProbe;
 use deploy::ssh::{HostOptions, MonitoredHost, PENDING_LOGINS_MAX};
+use deploy::{BrokerHost, Cluster};
 use report::RunReport;
 use report::host::usage::{HostRole, HostUsage, TIMELINE_POINTS_MAX};
+
+use self::sampler::HostProbe;
 
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 /// How long the final report waits for samples that are still in flight.

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
+use deploy::ssh::{HostOptions, MonitoredHost};
+use report::host::usage::{HostRole, HostUsage};
+use text::exit::sentence;
 
 use super::counters::HostCounters;
 use super::devices::HostDevices;
 use super::history::HostHistory;
 use super::shell::SamplingShell;
-use deploy::ssh::{HostOptions, MonitoredHost};
-use report::host::usage::{HostRole, HostUsage};
-use text::exit::sentence;
 
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -7,9 +7,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use text::shell::quoted_path;
-
 use deploy::ssh::{HostOptions, MonitoredHost, SshProcess};
+use text::shell::quoted_path;
 
 const SCRIPT: &str = include_str!("sample.sh");
 const END_OF_SAMPLE: &[u8] = b"\nringlog-sample-end\n";

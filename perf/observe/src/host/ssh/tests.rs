@@ -1,10 +1,11 @@
 //! Tests the figures of a synthetic server, and the script on this machine.
 
+use report::sample;
+
 use super::counters::HostCounters;
 use super::devices::HostDevices;
 use super::history::HostHistory;
 use super::*;
-use report::sample;
 
 /// LVM on RAID on a partition and a multipath NVMe disk, a root disk, and a VLAN on a bond.
 const SERVER: &str = "Welcome!\ncpu0 is hot

@@ -2,15 +2,15 @@
 
 use client::exit::of_client;
 use load::LoadError;
-pub use text::exit::*; // ALIAS
+use report::compare::CompareError;
+use report::compare::noise::NoiseError;
+use text::exit::{CONNECTION, DATA_CHECK, FAILED, INVALID, PRECONDITION, USAGE};
 
 use crate::bench::disk;
-use crate::compare::CompareError;
-use crate::compare::noise::NoiseError;
 
 /// Returns the exit code for a fatal error.
 #[must_use]
-pub fn code(error: &anyhow::Error) -> u8 {
+pub fn of_error(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
         if cause.is::<disk::DiskCheckError>() {
             return PRECONDITION;
@@ -67,6 +67,8 @@ mod tests {
     use anyhow::{Context, anyhow};
     use client::ClientError;
 
+    use text::exit::{RunFailed, UsageError};
+
     use super::*;
 
     #[test]
@@ -89,7 +91,7 @@ mod tests {
         for (error, expected) in cases {
             let text = error.to_string();
             let wrapped = Err::<(), _>(error).context("while testing").expect_err("an error");
-            assert_eq!(code(&wrapped), expected, "{text}");
+            assert_eq!(of_error(&wrapped), expected, "{text}");
         }
     }
 }

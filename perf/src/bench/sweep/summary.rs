@@ -1,10 +1,10 @@
 //! Formats the results of a sweep for the terminal.
 
-use crate::report::curve::{
+use report::curve::{
     CurveDocument, CurveKind, CurvePoint, LimitingFactor, PointLatency, RateStatus, is_futile, rate_text,
 };
-use crate::report::quantile::P50;
-use crate::report::units;
+use report::latency::quantile::P50;
+use text::units;
 
 /// Formats a trial or a point as one line.
 pub(super) fn line(document: &CurveDocument, point: &CurvePoint) -> String {
@@ -69,8 +69,9 @@ fn advice(document: &CurveDocument) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use report::sample;
+
     use super::*;
-    use crate::report::sample;
 
     #[test]
     fn disturbed_sweep_advises_repeating_it_without_the_interference() {
