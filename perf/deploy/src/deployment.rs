@@ -1,9 +1,8 @@
 //! The hosts on which temporary clusters are started: this machine, or checked SSH hosts.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, Once};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -25,6 +24,7 @@ use crate::certificate::Certificate;
 use crate::definition::BrokerDefinition;
 use crate::disk_idle::DiskIdleMonitor;
 use crate::local_data::{LocalData, scratch_parent};
+use crate::ports::ReservedPort;
 use crate::scratch::remove_abandoned;
 use crate::ssh::{HostOptions, PORTS_PER_BROKER};
 use crate::topology::CpuTopology;
@@ -300,16 +300,18 @@ impl Deployment {
         data: &mut LocalData,
     ) -> anyhow::Result<Vec<BrokerPlacement>> {
         let disk = &self.disks[0];
-        let per_broker = usize::from(PORTS_PER_BROKER);
-        let ports = free_ports(spec.nodes * per_broker).context("cannot find free ports")?;
         let cores = spec.cores.as_ref().map(|list| CpuTopology::read().divide(list, spec.nodes));
 
         let mut placements = Vec::new();
-        for (index, ports) in ports.chunks(per_broker).enumerate() {
+        for index in 0..spec.nodes {
+            let reserved: Result<Arc<[_]>, _> = (0..PORTS_PER_BROKER).map(|_| ReservedPort::new()).collect();
+            let reserved = reserved.context("cannot find free ports")?;
+
             placements.push(BrokerPlacement {
                 destination: None,
                 address: LOOPBACK.to_owned(),
-                ports: ports.to_vec(),
+                ports: reserved.iter().map(|port| port.number).collect(),
+                _reserved_ports: reserved,
                 cores: cores.as_ref().map(|lists| lists[index].clone()),
                 host_cpus: disk.facts.cpus / spec.nodes,
                 memory_bytes: disk.facts.memory_bytes / spec.nodes as u64,
@@ -335,6 +337,7 @@ impl Deployment {
                 destination: Some(host.destination.clone()),
                 address: host.address.clone(),
                 ports: (0..PORTS_PER_BROKER).map(|offset| options.first_port + offset).collect(),
+                _reserved_ports: Arc::default(),
                 host_cpus: facts.cpus,
                 cores: spec.cores.clone(),
                 memory_bytes: facts.memory_bytes.min(facts.machine.memory_bytes / sharing as u64),
@@ -345,12 +348,4 @@ impl Deployment {
         });
         placements.collect()
     }
-}
-
-/// Returns `count` different TCP ports that are free on loopback.
-fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
-    // Keep all listeners open until every port is known, so that no port is chosen twice.
-    let held: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind((LOOPBACK, 0))).collect::<Result<_, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }

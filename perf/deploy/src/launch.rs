@@ -12,6 +12,7 @@ use text::exit::UsageError;
 use super::definition::{BrokerDefinition, StartSpec};
 use super::protocol::BrokerLaunch;
 use crate::certificate::Certificate;
+use crate::ports::ReservedPort;
 
 /// Indexes into a broker's ports.
 pub(super) const CLIENT_PORT: usize = 0;
@@ -66,11 +67,9 @@ impl ClusterSpec {
     /// Checks that a temporary cluster can take these settings.
     pub fn check_settings(settings: &[String]) -> anyhow::Result<()> {
         for setting in settings {
-            let (name, _) = setting.split_once('=').ok_or_else(|| {
-                UsageError::new(format!("expected a setting as NAME=VALUE, not {setting:?}"))
-            })?;
+            let name = setting_name(setting)?;
             ensure!(
-                !RESERVED_SETTINGS.contains(&name.trim().trim_start_matches("kafka.")),
+                !RESERVED_SETTINGS.contains(&name),
                 UsageError::new(format!(
                     "the benchmark sets {name} for its temporary brokers; remove that setting"
                 ))
@@ -86,6 +85,14 @@ impl ClusterSpec {
     }
 }
 
+/// Returns the name in `NAME=VALUE`, as the broker understands it.
+pub fn setting_name(setting: &str) -> Result<&str, UsageError> {
+    let (name, _) = setting
+        .split_once('=')
+        .ok_or_else(|| UsageError::new(format!("expected a setting as NAME=VALUE, not {setting:?}")))?;
+    Ok(name.trim().trim_start_matches("kafka."))
+}
+
 /// The resources of one broker. Paths are on its host.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BrokerPlacement {
@@ -93,6 +100,8 @@ pub(super) struct BrokerPlacement {
     pub(super) destination: Option<String>,
     pub(super) address: String,
     pub(super) ports: Vec<u16>,
+    /// Keeps parallel benchmarks from choosing the same ports on this machine.
+    pub(super) _reserved_ports: Arc<[ReservedPort]>,
     pub(super) cores: Option<String>,
     /// The broker's share of its host's CPUs, which applies without `cores`.
     pub(super) host_cpus: usize,
@@ -321,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_cannot_move_the_scratch_parentectory() {
+    fn settings_cannot_move_the_scratch_directory() {
         for (setting, valid) in [("num.io.threads=32", true), ("log.dirs=/srv", false), ("threads", false)] {
             assert_eq!(ClusterSpec::check_settings(&[setting.to_owned()]).is_ok(), valid, "{setting}");
         }

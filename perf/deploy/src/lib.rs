@@ -14,7 +14,7 @@
 //! | `deployment` | The hosts on which clusters are started |
 //! | `launch` | The command line, files and ports of each broker |
 //! | `running`, `member` | The processes of a temporary cluster |
-//! | `local_data`, [`affinity`] | The data directories and CPUs of local brokers |
+//! | `local_data`, `ports`, [`affinity`] | The data directories, ports and CPUs of local brokers |
 //! | `connection`, `protocol` | The coordinator's connection to an agent, and its messages |
 //! | `agent` | The agent's request loop |
 //! | `supervisor`, `process_group` | One broker's process, on any machine |
@@ -53,6 +53,7 @@ mod local_data;
 mod member;
 mod package;
 mod placeholders;
+mod ports;
 mod preflight;
 mod probes;
 pub mod process;
@@ -72,6 +73,6 @@ pub use cluster::{Broker, BrokerHost, Cluster};
 pub use definition::{BrokerDefinition, Mode};
 pub use deployment::Deployment;
 pub use discovery::discover;
-pub use launch::ClusterSpec;
+pub use launch::{ClusterSpec, setting_name};
 pub use package::BrokerPackage;
 pub use running::RunningCluster;

@@ -152,7 +152,9 @@ impl RunningCluster {
             let Err(error) = member.check() else { continue };
 
             // `ringlog serve` has the benchmark's exit codes, such as that for an invalid setting.
-            let code = member.local().filter(|_| self.is_attached).and_then(|mut broker| broker.exit_code());
+            let status =
+                member.local().filter(|_| self.is_attached).and_then(|mut broker| broker.exit_status());
+            let code = status.and_then(|status| u8::try_from(status.code()?).ok());
             let Some(code) = code.filter(|code| *code != 0) else { return Err(error) };
             bail!(RunFailed { code, message: format!("the broker did not start: {}", member.last_output()) });
         }
@@ -207,7 +209,11 @@ impl RunningCluster {
 
     /// Returns an error if every broker ran on this machine and has exited, so that reconnecting is pointless.
     pub fn exit_of_all(&self) -> Option<anyhow::Error> {
-        if !self.members.iter().all(|member| member.local().is_some_and(|broker| broker.has_exited())) {
+        if !self
+            .members
+            .iter()
+            .all(|member| member.local().is_some_and(|mut broker| broker.exit_status().is_some()))
+        {
             return None;
         }
         self.members.first()?.check().err().map(as_lost_cluster)
@@ -236,7 +242,7 @@ impl RunningCluster {
         let attached = || self.members.iter().filter(|_| self.is_attached).filter_map(ClusterMember::local);
 
         // All are signalled at once, because one broker's shutdown may wait for the others.
-        attached().for_each(|broker| broker.terminate());
+        attached().for_each(|mut broker| broker.terminate());
 
         // Collect first, to wait for every broker even if an earlier one failed.
         let exits: Vec<_> = attached().map(|mut broker| broker.await_exit(STOP_TIMEOUT)).collect();

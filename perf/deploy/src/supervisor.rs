@@ -5,9 +5,9 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -102,9 +102,11 @@ impl SupervisedBroker {
                 units::bytes(self.launch.min_free_bytes)
             )));
         }
-        if let Some(SupervisedProcess { child, started }) = &mut self.current {
-            let (is_broker, timeout) = (self.pending.is_empty(), self.launch.prepare_timeout);
-            match child.try_wait()? {
+        if let Some(started) = self.current.as_ref().map(|process| process.started) {
+            let is_broker = self.pending.is_empty();
+            let timeout = self.launch.prepare_timeout;
+
+            match self.exit_status() {
                 None if is_broker || started.elapsed() < timeout => return Ok(None),
                 None => bail!("a prepare step did not finish within {timeout:?}"),
                 Some(status) if is_broker => bail!("the broker exited with {status}"),
@@ -152,17 +154,18 @@ impl SupervisedBroker {
         (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Whether the process has exited. It is not reaped, so its CPU time can still be read.
-    pub(super) fn has_exited(&self) -> bool {
+    /// Returns the status of the process if it has exited. It is not reaped, so its CPU time can still be read.
+    pub(super) fn exit_status(&mut self) -> Option<ExitStatus> {
+        let child = &mut self.current.as_mut()?.child;
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let is_running = |child| matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(None));
-        self.current.as_ref().is_some_and(|process| !is_running(&process.child))
-    }
+        let Ok(status) = waitid(WaitId::Pid(Pid::from_child(child)), options) else {
+            // `Child` keeps the status of a process that it has reaped.
+            return child.try_wait().ok()?;
+        };
 
-    /// Returns the exit code of a process that has exited by itself.
-    pub(super) fn exit_code(&mut self) -> Option<u8> {
-        let status = self.current.as_mut()?.child.try_wait().ok()??;
-        u8::try_from(status.code()?).ok()
+        let status = status?;
+        let raw = status.exit_status().map(|code| code << 8).or(status.terminating_signal())?;
+        Some(ExitStatus::from_raw(raw))
     }
 
     /// Kills the broker with SIGKILL, to simulate a crash.
@@ -172,13 +175,15 @@ impl SupervisedBroker {
     }
 
     /// Starts a graceful shutdown.
-    pub(super) fn terminate(&self) {
+    pub(super) fn terminate(&mut self) {
         self.send(Signal::TERM);
     }
 
-    fn send(&self, to_send: Signal) {
+    fn send(&mut self, to_send: Signal) {
         // The ID of a process that was reaped may belong to another one.
-        if let Some(process) = self.current.as_ref().filter(|_| !self.has_exited()) {
+        if self.exit_status().is_none()
+            && let Some(process) = &self.current
+        {
             signal(&process.child, to_send);
         }
     }
@@ -279,6 +284,25 @@ mod tests {
             ..BrokerLaunch::default()
         };
         assert_eq!(failure(launch), ["the broker exited with exit status: 3", "127.0.0.1 a={data} {run}\n"]);
+    }
+
+    #[test]
+    fn the_cpu_time_of_a_crashed_broker_can_still_be_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let launch = BrokerLaunch {
+            parent: dir.path().into(),
+            address: "127.0.0.1".into(),
+            command: shell("kill -KILL $$"),
+            ..BrokerLaunch::default()
+        };
+        let mut broker = SupervisedBroker::new(launch, None).unwrap();
+        let pid = broker.poll().unwrap().unwrap().pid;
+
+        while broker.poll().is_ok() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!(broker.exit_status().unwrap().signal(), Some(9));
+        assert!(Path::new(&format!("/proc/{pid}/stat")).exists());
     }
 
     #[test]

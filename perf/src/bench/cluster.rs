@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::Client;
+use deploy::setting_name;
 use deploy::topology::{parse_cpus, picked_cores};
 use load::plan::Plan;
 use load::provision::await_leaders;
@@ -23,7 +24,7 @@ use super::target::Target;
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
 
 /// Derives `--broker-cores` from `server.cores` or a variant's core count, and refuses settings that would have no
-/// effect. A local broker gets its CPUs, directories and listener as flags, which override its settings.
+/// effect. The benchmark chooses the CPUs, directories and listeners of a local broker.
 pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {
     if !args.set.is_empty() && (args.null || !args.brokers.is_empty()) {
         return Err(UsageError::new(
@@ -34,10 +35,15 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
         return Ok(());
     }
 
-    let given = |name: &str| args.set.iter().rev().find_map(|set| set.strip_prefix(name)?.strip_prefix('='));
-    if given("log.dirs").or(given("listeners")).is_some() {
-        return Err(UsageError::new("the benchmark sets log.dirs and listeners itself; use --data or --tls"));
+    for setting in args.set.iter().cloned().chain(file.broker_config.iter().map(ToString::to_string)) {
+        if matches!(setting_name(&setting)?, "log.dirs" | "listeners") {
+            return Err(UsageError::new(
+                "the benchmark sets log.dirs and listeners itself; use --data or --tls",
+            ));
+        }
     }
+
+    let given = |name: &str| args.set.iter().rev().find_map(|set| set.strip_prefix(name)?.strip_prefix('='));
     let (flag, setting) = (args.broker_cores.as_deref(), given("server.cores"));
     let from_file = file.broker_config.iter().rfind(|setting| setting.name == "server.cores");
     let from_file = from_file.map(|setting| setting.value.as_str());
@@ -75,7 +81,7 @@ pub(super) fn check(resolved_load: &ResolvedLoad, args: &BenchArgs) -> Result<()
         () if hosts > 0 && usize::try_from(replicas).is_ok_and(|replicas| replicas > hosts) => refuse(
             "a topic has at most one replica on each broker; lower --replication-factor or add --broker-hosts",
         ),
-        () if ![1, 3, 5].contains(&nodes) => refuse(
+        () if args.prepared.is_none() && ![1, 3, 5].contains(&nodes) => refuse(
             "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
              fault tolerance",
         ),
@@ -193,6 +199,19 @@ mod tests {
             assert!(said(load, args).contains(words), "{load}: {}", said(load, args));
         }
         assert_eq!(said("", &theirs), "");
+    }
+
+    #[test]
+    fn a_setting_that_a_local_broker_cannot_take_is_refused() {
+        for (set, workload, words) in [
+            ("flush.messages:1", "", "NAME=VALUE"),
+            ("kafka.log.dirs=/srv", "", "use --data"),
+            ("flush.messages=1", "[broker-config]\nlisteners = 'PLAINTEXT://:9092'", "or --tls"),
+        ] {
+            let mut args = BenchArgs { set: vec![set.to_owned()], ..BenchArgs::default() };
+            let error = apply_settings(&mut args, &parse(workload).unwrap()).unwrap_err().to_string();
+            assert!(error.contains(words), "{set}: {error}");
+        }
     }
 
     #[test]

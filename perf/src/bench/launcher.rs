@@ -111,8 +111,8 @@ impl ClusterLauncher {
         let about = running.about.clone();
 
         let mut target = Target::new(cluster, self.name(), Some(running));
-        target.facts.ready_ms = Some(ready_ms);
         if self.definition.is_attached {
+            target.facts.ready_ms = Some(ready_ms);
             target.remote = None;
             placement::add_brokers(&mut target.facts, &target.cluster.local_pids());
             return Ok(target);

@@ -54,9 +54,7 @@ impl Measurement<'_> {
     /// Runs the load while observing the cluster, and returns the judged report.
     pub(super) fn run(self) -> anyhow::Result<(Run, Outcome)> {
         let partial = &Mutex::new(PartialRun::new(&self.resolved_load.plan));
-        let fills_this_disk =
-            self.target.running.as_ref().is_some_and(|running| !running.local_pids().is_empty());
-        let space = fills_this_disk.then(|| SpaceGuard::of(self.args));
+        let space = self.target.fills_data_dir().then(|| SpaceGuard::of(self.args));
         let faults =
             &Mutex::new(FaultInjector::new(&self.args.commands, &self.resolved_load.plan, self.dir)?);
         let mut observer = RunObserver::new(self, faults);

@@ -235,7 +235,9 @@ impl BenchSession {
     /// Starts local or temporary brokers, if any, and warms them up. `load` is the largest load of the session.
     pub(super) fn start(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
         self.launch(load)?;
-        let warm_up = self.warm_up(std::slice::from_ref(load), warm_up::TOLERANCE);
+
+        let loads = std::slice::from_ref(load);
+        let warm_up = self.warm_up(loads, loads, warm_up::TOLERANCE);
         warm_up.map(drop).context("the brokers' warm-up did not finish")
     }
 
@@ -274,8 +276,13 @@ impl BenchSession {
         }
     }
 
-    /// Warms up the brokers that [`BenchSession::launch`] has started for `loads`.
-    pub(super) fn warm_up(&mut self, loads: &[ResolvedLoad], tolerance: f64) -> anyhow::Result<BrokerWarmUp> {
+    /// Warms up the brokers that [`BenchSession::launch`] has started, as [`WarmUpPlan::run`] describes.
+    pub(super) fn warm_up(
+        &mut self,
+        loads: &[ResolvedLoad],
+        rehearsed: &[ResolvedLoad],
+        tolerance: f64,
+    ) -> anyhow::Result<BrokerWarmUp> {
         let definition = self.definition();
         let plan = WarmUpPlan {
             broker: &self.target().facts.name,
@@ -286,7 +293,7 @@ impl BenchSession {
         };
 
         let mut number = 0;
-        let steps = plan.run(loads, |options| {
+        let steps = plan.run(loads, rehearsed, |options| {
             number += 1;
             self.run_unmeasured(options, format!("ringlog-warm-up-{number}"))
         })?;
@@ -320,12 +327,15 @@ impl BenchSession {
             self.place_generator(&mut load);
         }
 
+        let owns_topics = AtomicBool::new(false);
         let outcome = target.supervise(&self.args, &self.stop, |stop| {
-            self.role.drive(&self.args, &load, stop, &AtomicBool::new(false), &mut drop)
+            self.role.drive(&self.args, &load, stop, &owns_topics, &mut drop)
         });
         target.check(&self.args)?;
         text::stop::check_interrupt(&self.stop)?;
-        target.delete_topics(&load.plan)?;
+        if owns_topics.load(Ordering::Relaxed) {
+            target.delete_topics(&load.plan)?;
+        }
 
         let Outcome { failure, measured, .. } = outcome?;
         failure.map_or(Ok(()), Err)?;

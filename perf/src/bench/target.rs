@@ -84,6 +84,11 @@ impl Target {
         Ok(Target { remote: None, _null: Some(null), ..target })
     }
 
+    /// Whether the load is stored in `--data`, whose free space the benchmark must then guard.
+    pub(super) fn fills_data_dir(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| !running.local_pids().is_empty())
+    }
+
     /// Points `plan` at the cluster.
     pub(super) fn aim(&self, plan: &mut Plan) {
         plan.brokers.clone_from(&self.cluster.bootstrap);

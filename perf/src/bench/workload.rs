@@ -93,15 +93,20 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
         eprintln!("note    {note}");
     }
     check_options(flags, &file)?;
-    adapt_topic_profiles(args, &mut file)?;
+    adapt_topic_profiles(args, &mut file);
     if flags.existing_topic.or(file.existing_topic) == Some(true) {
         check_existing_topic(args, &file)?;
     }
     Ok(file)
 }
 
-/// Refuses flags that need a group protocol which the load does not use.
+/// Refuses options that contradict the topic profiles, or need a group protocol which the load does not use.
 pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::Result<()> {
+    let profiles = if flags.topic_profile.is_empty() { &file.topic_profile } else { &flags.topic_profile };
+    if !profiles.is_empty() && flags.topics.or(file.topics).is_some_and(|topics| topics != profiles.len()) {
+        bail!(UsageError::new("each topic profile is one topic; remove --topics or the key topics"));
+    }
+
     let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
     let property = file.properties.as_ref().and_then(|options| options.group_protocol);
     let protocol = flags.group_protocol.or(property).or(file.group_protocol);
@@ -121,16 +126,12 @@ pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::
     Ok(())
 }
 
-fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), UsageError> {
+fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) {
     let flags = &args.load_options;
-    let count =
-        if flags.topic_profile.is_empty() { file.topic_profile.len() } else { flags.topic_profile.len() };
-    if count == 0 {
-        return Ok(());
+    if flags.topic_profile.is_empty() && file.topic_profile.is_empty() {
+        return;
     }
-    if flags.topics.or(file.topics).is_some_and(|topics| topics != count) {
-        return Err(UsageError::new("each topic profile is one topic; remove --topics or the key topics"));
-    }
+
     // A workload captured from a cluster has that cluster's replication factor, which may exceed the number of local
     // brokers.
     let nodes = i16::try_from(flags.nodes.or(file.nodes).unwrap_or(1).max(args.ssh.broker_hosts.len()))
@@ -142,7 +143,6 @@ fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), 
         );
         file.replication_factor = Some(nodes);
     }
-    Ok(())
 }
 
 fn check_existing_topic(args: &BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {

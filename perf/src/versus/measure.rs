@@ -80,9 +80,16 @@ impl<'a> VersusExperiment<'a> {
 
         loop {
             tries += 1;
+            let mut outage = None;
             if !self.is_started(run) {
                 let starting = Instant::now();
-                self.start(runs)?;
+                match self.start(runs) {
+                    // An existing cluster may be unreachable only briefly, which must not end the comparison.
+                    Err(error) if self.plan.systems[&run.load.cluster.system].existing.is_some() => {
+                        outage = Some(error)
+                    }
+                    started => started?,
+                }
                 start_s += starting.elapsed().as_secs_f64();
             }
 
@@ -90,7 +97,7 @@ impl<'a> VersusExperiment<'a> {
             let cluster = self.experiment.cluster(self.index.of(run));
             let idle = cluster.filter(|_| run.load.cluster.kind == Kind::Footprint);
             let footprint = idle.map(|cluster| Footprint::when_idle(cluster, self.stop));
-            let report = self.attempt(run, bytes_max);
+            let report = outage.map_or_else(|| self.attempt(run, bytes_max), Err);
 
             if let Err(error) = &report {
                 check_interrupt(self.stop)?;
@@ -134,10 +141,14 @@ impl<'a> VersusExperiment<'a> {
         }
 
         let mut seen = BTreeSet::new();
-        let distinct =
+        let to_rehearse =
             runs.iter().map(|run| run.load).filter(|load| load.warm && seen.insert(&load.identity));
-        let loads: Vec<_> = distinct.map(|load| &load.run).collect();
-        let warm_up = self.experiment.warm_up(index, &loads, self.plan.suite.rule.tolerance);
+        let rehearsed: Vec<_> = to_rehearse.map(|load| &load.run).collect();
+        let loads: Vec<_> = runs.iter().map(|run| &run.load.run).collect();
+
+        let tolerance = self.plan.suite.rule.tolerance;
+        let warm_up =
+            on_cpu(self.only_cpu(first), || self.experiment.warm_up(index, &loads, &rehearsed, tolerance));
         let warm_up = warm_up.with_context(|| format!("cannot warm up {}", system.title()))?;
 
         let cluster = self.experiment.cluster(index);
@@ -183,6 +194,12 @@ impl<'a> VersusExperiment<'a> {
         Ok((Some(quiet), if *fills_disk { fitting.min(plan.bytes_max) } else { plan.bytes_max }))
     }
 
+    /// Returns the CPU to which `--load-sleeps` confines the generator, which is then not pinned otherwise.
+    fn only_cpu(&self, run: &ScheduledRun<'_>) -> Option<usize> {
+        let args = &self.plan.args;
+        args.generator_core().filter(|_| args.load_sleeps && run.is_pinned())
+    }
+
     /// Runs the load once. An invalid run is still a result, but one that ended early is an error.
     fn attempt(&mut self, run: &ScheduledRun<'_>, bytes_max: u64) -> anyhow::Result<RunReport> {
         check_interrupt(self.stop)?;
@@ -191,8 +208,7 @@ impl<'a> VersusExperiment<'a> {
             load.options.bytes = Some(Bytes(bytes_max));
         }
 
-        let args = &self.plan.args;
-        let only_cpu = args.generator_core().filter(|_| args.load_sleeps && run.is_pinned());
+        let only_cpu = self.only_cpu(run);
         let reference = self.warm_references.remove(&run.load.identity);
         let dir = self.out.join(run.folder());
         let measure = || self.experiment.measure_load(self.index.of(run), &load, reference, &dir);

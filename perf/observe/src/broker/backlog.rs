@@ -123,7 +123,8 @@ pub(crate) fn unread_note(report: &RunReport) -> Option<String> {
     // Only Ringlog brokers have a version. If one does, a broker that did not respond runs Ringlog too.
     report.broker_versions()?;
 
-    let unread = report.brokers.iter().filter(|broker| broker.backlog.is_none()).count();
+    let unread =
+        report.brokers.iter().filter(|broker| broker.backlog.is_none() || broker.note.is_some()).count();
     (unread > 0 && report.throughput.records > 0).then(|| {
         format!(
             "the journal backlog of {} could not be read from the admin endpoint, so the result may depend on a \

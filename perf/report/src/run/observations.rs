@@ -88,7 +88,8 @@ fn summarize(brokers: &[ObservedBroker], facts: &mut BrokerFacts) {
 }
 
 fn node(broker: &ObservedBroker) -> Option<NodeCores> {
-    let stages = broker.stages.as_ref()?;
+    // This key cannot say that the figures of a failed broker cover only a part of the measurement.
+    let stages = broker.stages.as_ref().filter(|_| broker.note.is_none())?;
     Some(NodeCores {
         id: broker.id,
         cores: stages.cores.clone(),
@@ -97,4 +98,22 @@ fn node(broker: &ObservedBroker) -> Option<NodeCores> {
         held_us: stages.held_us,
         sent_bytes: stages.sent_bytes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::sample;
+
+    #[test]
+    fn nodes_omits_a_broker_whose_figures_are_incomplete() {
+        let mut report = sample::distributed::run(7).document;
+        let mut brokers = vec![report.brokers[0].clone(); 2];
+        brokers[0].note = None;
+        brokers[1].id += 1;
+        brokers[1].note = Some("the broker stopped responding".to_owned());
+
+        let id = brokers[0].id;
+        report.set_observations(report.topic, brokers);
+        assert_eq!(report.broker.nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [id]);
+    }
 }

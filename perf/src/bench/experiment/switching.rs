@@ -83,17 +83,22 @@ impl Experiment {
         self.variants[index].session.running()
     }
 
-    /// Warms up the running brokers of variant `index` for `loads`.
+    /// Warms up the running brokers of variant `index` for `loads`, and runs those in `rehearsed` meanwhile.
     pub(crate) fn warm_up(
         &mut self,
         index: usize,
         loads: &[&VariantLoad],
+        rehearsed: &[&VariantLoad],
         tolerance: f64,
     ) -> anyhow::Result<BrokerWarmUp> {
         let session = &mut self.variants[index].session;
-        let resolved = loads.iter().map(|load| load.resolve(session, None));
-        let resolved = resolved.collect::<anyhow::Result<Vec<_>>>()?;
-        session.warm_up(&resolved, tolerance)
+        let resolve = |loads: &[&VariantLoad]| -> anyhow::Result<Vec<_>> {
+            loads.iter().map(|load| load.resolve(session, None)).collect()
+        };
+
+        let loads = resolve(loads)?;
+        let rehearsed = resolve(rehearsed)?;
+        session.warm_up(&loads, &rehearsed, tolerance)
     }
 
     /// Measures `load` on the running brokers of variant `index`, and writes its report to `dir`. An adaptive warm-up

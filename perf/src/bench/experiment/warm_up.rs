@@ -45,13 +45,15 @@ pub(crate) struct WarmUpPlan<'a> {
 }
 
 impl WarmUpPlan<'_> {
-    /// Prepares the brokers for `loads`. `drive` runs a load and returns its throughput in MB/s.
+    /// Prepares the brokers for `loads`, of which it runs those in `rehearsed`. `drive` runs a load and returns its
+    /// throughput in MB/s.
     pub(crate) fn run(
         &self,
         loads: &[ResolvedLoad],
+        rehearsed: &[ResolvedLoad],
         mut drive: impl FnMut(LoadOptions) -> anyhow::Result<f64>,
     ) -> anyhow::Result<BrokerWarmUp> {
-        let rehearsed = self.rehearse(loads, &mut drive)?;
+        let rehearsed = self.rehearse(rehearsed, &mut drive)?;
         let Some(definition) = self.jvm else {
             return Ok(BrokerWarmUp { spent: rehearsed, mb_per_s: Vec::new(), is_warm: true });
         };
@@ -185,13 +187,36 @@ mod tests {
         let plan =
             WarmUpPlan { broker: "b", jvm: Some(&kafka), time: time..=time, tolerance: 0.0, workers: 1 };
         let mut seen = Vec::new();
-        let ended = plan.run(&loads, |options| {
+        let ended = plan.run(&loads, &loads, |options| {
             seen.push((options.partitions.unwrap(), options.rate == Some(0.0)));
             anyhow::bail!("refused")
         });
 
         assert!(ended.is_err());
         assert_eq!(seen, [(4, false), (16, true)]);
+    }
+
+    #[test]
+    fn the_saturating_load_has_consumers_for_a_load_that_is_not_rehearsed() {
+        let peers = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
+        let kafka = BrokerDefinition::read(&peers, "kafka").unwrap();
+        let load = crate::bench::resolve::resolve_load(
+            &LoadOptions::default(),
+            &LoadOptions::default(),
+            String::new(),
+        );
+
+        let time = Duration::from_secs(20);
+        let plan =
+            WarmUpPlan { broker: "b", jvm: Some(&kafka), time: time..=time, tolerance: 0.0, workers: 1 };
+        let mut seen = Vec::new();
+        let ended = plan.run(&[load], &[], |options| {
+            seen.push(options.consumers);
+            anyhow::bail!("refused")
+        });
+
+        assert!(ended.is_err());
+        assert_eq!(seen, [Some(2)]);
     }
 
     #[test]
