@@ -136,6 +136,7 @@ mod tests {
     fn a_retry_an_early_end_and_unknown_conditions_are_marked_beside_the_figure() {
         let plan = ComparisonPlan::parse("kafka --row depth1").unwrap();
         let mut report = sample::run(7).document;
+        report.topic.flush_messages = Some(1);
         report.monitoring_notes.push("the ISR could not be read".to_string());
         let outcome = RunOutcome {
             tries: 2,

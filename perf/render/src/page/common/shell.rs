@@ -204,6 +204,7 @@ mod tests {
         );
 
         (report.cluster, report.broker) = (None, report::run::data::BrokerFacts::foreign("b:9092"));
+        report.brokers[0].stages = None;
         assert!(load_line(&report).contains(" · 1 broker, CPUs unknown · "));
     }
 
