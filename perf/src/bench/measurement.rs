@@ -138,7 +138,7 @@ pub(super) fn print_live_page(args: &BenchArgs, dir: &Path) {
 
 /// Writes the report and, in a worker, the result that `report merge` reads.
 pub(super) fn save(role: &Role, run: &Run, outcome: &Outcome, dir: &Path) -> anyhow::Result<()> {
-    render::save::run(&run, dir)
+    render::save::run(run, dir)
         .and_then(|()| role.save(run, outcome, dir))
         .with_context(|| format!("cannot write the report to {}", dir.display()))
 }
