@@ -90,6 +90,8 @@ pub struct Outcome {
     pub pace: Pace,
     /// The measured maximum rate, if the pace is a fraction of it.
     pub max_records_per_s: Option<f64>,
+    /// Whether a client quota limited that maximum.
+    pub is_maximum_throttled: bool,
     /// The utilisation of each generator thread.
     pub threads: Vec<ThreadUsage>,
     /// Workers that did not finish, or whose final results were not given to [`merge`].
@@ -150,6 +152,7 @@ impl Outcome {
             setup: totals.setup.unwrap_or_default(),
             pace: result.pace.resolved(totals.max_records_per_s),
             max_records_per_s: totals.max_records_per_s,
+            is_maximum_throttled: totals.max_records_per_s.is_some() && totals.was_throttled_earlier,
             threads: totals.threads,
             missing_workers,
             interrupted: result.interrupted,

@@ -258,6 +258,7 @@ impl RunCounters {
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
             share_groups: run.plan.queue.map(|_| self.share_stats),
             fetch_sessions: self.fetch_sessions,
+            was_throttled_earlier: self.produce_throttle.was_throttled_earlier,
             throttling: Throttling {
                 produce: self.produce_throttle.total(),
                 fetch: self.fetch_throttle.total(),

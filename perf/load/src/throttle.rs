@@ -45,6 +45,8 @@ pub(super) struct ThrottleMeter {
     window: Range<u64>,
     /// When the last known throttle time ends.
     until_ns: u64,
+    /// Whether a response had a throttle time before the window was opened.
+    pub(super) was_throttled_earlier: bool,
     responses: u64,
     time_ns: u64,
 }
@@ -54,6 +56,7 @@ impl ThrottleMeter {
     /// because a long one can silence the clients for the whole measurement.
     pub(super) fn open_window(&mut self, window: Range<u64>) {
         self.time_ns = self.until_ns.min(window.end).saturating_sub(window.start);
+        self.was_throttled_earlier = self.until_ns > 0;
         self.window = window;
     }
 

@@ -83,6 +83,9 @@ pub struct Totals {
     /// The throttling within the measurement window.
     #[serde(default)]
     pub throttling: Throttling,
+    /// Whether a quota throttled the producers before the measurement, for example during calibration.
+    #[serde(default)]
+    pub was_throttled_earlier: bool,
     /// The size of the measured batches before compression.
     #[serde(default)]
     pub plain_batch_bytes: u64,
@@ -152,6 +155,7 @@ impl Totals {
         self.fetch_sessions.full_fetches += other.fetch_sessions.full_fetches;
         self.fetch_sessions.resets += other.fetch_sessions.resets;
         self.throttling.add(&other.throttling);
+        self.was_throttled_earlier |= other.was_throttled_earlier;
         self.breakdown.add(&other.breakdown);
         self.events.add(&other.events);
         self.start_backlog =

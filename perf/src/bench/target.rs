@@ -152,7 +152,7 @@ impl Target {
             return Ok(());
         }
         deleted.with_context(|| {
-            format!("cannot delete topic {}{}", plan.topic, if plan.topics > 1 { "-*" } else { "" })
+            format!("cannot clean up topic {}{}", plan.topic, if plan.topics > 1 { "-*" } else { "" })
         })
     }
 

@@ -23,9 +23,14 @@ pub(super) fn label(row: &mut RowDocument, requested: &ResolvedRow) {
     let requested_flushes = (requested.ours.document.flushed, theirs.document.flushed);
 
     for (side, load) in requested.loads() {
-        let slots = row.slots.iter().chain(&row.unpinned).filter(|slot| slot.side == side);
-        let reported: Vec<_> =
-            slots.filter_map(|slot| slot.conditions.durability.as_ref()).map(flushes).collect();
+        let slots = || row.slots.iter().chain(&row.unpinned).filter(|slot| slot.side == side);
+        let mut reported: Vec<_> =
+            slots().filter_map(|slot| slot.conditions.durability.as_ref()).map(flushes).collect();
+
+        // A side whose runs all failed has confirmed nothing.
+        if reported.is_empty() && slots().next().is_some() {
+            reported.push(None);
+        }
         if reported.iter().all(|flushed| *flushed == load.document.flushed) {
             continue;
         }
@@ -41,9 +46,19 @@ pub(super) fn label(row: &mut RowDocument, requested: &ResolvedRow) {
     if found != requested_flushes {
         let title = &requested.row.title;
         let claim = in_title(requested_flushes.0, requested_flushes.1);
-        let finding = in_title(found.0, found.1);
-        row.title =
-            if title.contains(claim) { title.replace(claim, finding) } else { format!("{title}, {finding}") };
+        let mut finding = in_title(found.0, found.1).to_owned();
+
+        // The rows of one load would otherwise have the same title.
+        if found.0.is_none() || found.1.is_none() {
+            let asks_for_flush = requested_flushes.1 == Some(true);
+            finding += if asks_for_flush { " (flush requested)" } else { " (no flush requested)" };
+        }
+
+        row.title = if title.contains(claim) {
+            title.replace(claim, &finding)
+        } else {
+            format!("{title}, {finding}")
+        };
     }
 }
 

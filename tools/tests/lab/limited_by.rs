@@ -132,3 +132,19 @@ fn a_quota_is_named_from_the_responses_alone() {
         );
     }
 }
+
+#[test]
+fn a_search_says_that_a_quota_limited_its_maximum_rate() {
+    let broker = Broker::start(&[]);
+    let dir = directory();
+    let run = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        command.current_dir(dir.path()).args(line.split(' ')).args(["-b", &broker.addr().to_string()]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    run("quota set --default client-id producer_byte_rate=200000");
+
+    let output =
+        run("bench search --duration 1s --warmup 0s --limit p50=5s --steps 1 --repeats 1 --batch-size 4KiB");
+    assert!(output.contains("a client quota limited the maximum rate"), "{output}");
+}

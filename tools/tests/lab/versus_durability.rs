@@ -100,11 +100,13 @@ fn compare(peer: &str, load_flags: &str) -> (VersusReport, String) {
 
 #[test]
 fn a_mode_that_the_broker_does_not_confirm_is_unknown() {
-    for (promise, claim) in [("relaxed", "neither flushed"), ("durable", "both flushed")] {
+    for (promise, claim, request) in
+        [("relaxed", "neither flushed", "no flush"), ("durable", "both flushed", "flush")]
+    {
         let (report, texts) = compare("kafka", &format!("--promise {promise}"));
         let row = &report.rows[0];
 
-        assert_eq!(row.title, "typical, durability unknown");
+        assert_eq!(row.title, format!("typical, durability unknown ({request} requested)"));
         assert_eq!(
             [row.ours.flushed, row.theirs.as_ref().unwrap().flushed],
             [Some(promise == "durable"), None]

@@ -62,6 +62,9 @@ mod tests {
             let point = assess(&run, "01", 1_000.0, None, false);
             assert_eq!(point.throttling.is_some(), is_limit);
             assert_eq!(point.verdict().contains("quota"), is_limit);
+
+            let mark = point.latency_mark(crate::latency::quantile::P99.into());
+            assert_eq!(mark.as_deref() == Some("throttled"), is_limit);
         }
     }
 }

@@ -62,6 +62,8 @@ pub struct CurveDocument {
     /// The maximum rate in records per second, from an initial closed loop of the same load. `None` if it was not
     /// measured.
     pub max_records_per_s: Option<f64>,
+    /// Whether a client quota limited that maximum, and with it the rates that were tested.
+    pub max_throttled: Option<bool>,
     /// The latency limit, for a search.
     pub limit: Option<CurveLimit>,
     /// For a search, a copy of `sustainable`.
@@ -125,6 +127,7 @@ impl CurveDocument {
             broker: run.broker.clone(),
             machine: run.machine.clone(),
             max_records_per_s: None,
+            max_throttled: None,
             limit,
             found: None,
             sustainable: SearchResult::default(),
@@ -158,13 +161,18 @@ impl CurveDocument {
         };
         let condition =
             self.backlog_growth().map(|growth| format!(", but {}", growth.brief())).unwrap_or_default();
+        let quota = match self.max_throttled {
+            Some(true) => "; a client quota limited the maximum rate, so the brokers may sustain more",
+            _ => "",
+        };
+
         self.sustainable = SearchResult {
             records_per_s: best.map_or(0.0, |point| point.records_per_s),
             mb_per_s: best.map_or(0.0, |point| point.mb_per_s),
             range: CapacityRange::of(&self.points),
             next_records_per_s: next.map(|point| point.records_per_s),
             stopped_by: next.and_then(|point| point.stopped_by),
-            sentence: format!("{start}{condition}; {}{early}", self.next_rate_verdict()),
+            sentence: format!("{start}{condition}; {}{early}{quota}", self.next_rate_verdict()),
         };
         self.found = is_search.then(|| self.sustainable.clone());
     }

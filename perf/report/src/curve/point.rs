@@ -134,6 +134,9 @@ impl CurvePoint {
     /// A few words to show beside a latency that must not be taken at face value. The records of one request are
     /// delayed together, so a percentile needs enough requests as well as enough records.
     pub fn latency_mark(&self, percentile: Percentile) -> Option<String> {
+        if self.throttling.is_some() {
+            return Some("throttled".to_string());
+        }
         if self.saturated || self.stopped_by == Some(LimitingFactor::Rate) {
             return Some("saturated".to_string());
         }

@@ -53,6 +53,7 @@ pub(super) struct Sweep {
     /// The results so far. `None` until the first run has finished.
     document: Option<CurveDocument>,
     max_records_per_s: Option<f64>,
+    is_maximum_throttled: bool,
     interrupted: bool,
     started_unix_ms: u64,
 }
@@ -116,6 +117,7 @@ impl Sweep {
             flag_rate,
             document: None,
             max_records_per_s: None,
+            is_maximum_throttled: false,
             interrupted: false,
             started_unix_ms: u64::try_from(wall_ms()).unwrap_or(0),
         })
@@ -204,6 +206,8 @@ impl Sweep {
         let failed =
             || format!("cannot measure the maximum rate; see {}", session.out().join("maximum").display());
         experiment::check_run(&run.document, outcome).with_context(failed)?;
+        self.is_maximum_throttled = run.document.quota_limit().is_some();
+
         let maximum = run.document.throughput.records_per_s;
         if maximum == 0.0 {
             bail!(exit::RunFailed {
@@ -228,6 +232,7 @@ impl Sweep {
         let (name, run, outcome) = self.experiment.measure(0, &at(&self.load_options, rate))?;
         let session = &self.experiment.variants[0].session;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
+        self.is_maximum_throttled |= outcome.is_maximum_throttled;
         self.interrupted |= outcome.interrupted;
         let planned = match outcome.pace {
             Pace::Open { records_per_s, .. } => records_per_s,
@@ -251,6 +256,7 @@ impl Sweep {
             Some(at) => document.points[at].add_trial(point.clone()),
             None => document.points.push(point.clone()),
         }
+        document.max_throttled = document.max_records_per_s.map(|_| self.is_maximum_throttled);
         document.conclude();
         terminal::note(&summary::line(document, &point));
         terminal::note(&format!("   {}", run.document.limited_by()));
