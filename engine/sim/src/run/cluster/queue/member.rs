@@ -25,6 +25,9 @@ pub(super) struct ShareMember {
     pub(super) number: usize,
     pub(super) id: String,
     epoch: Cell<i32>,
+    /// Whether the member's last leave received no response. A hung shard can process that request after the
+    /// next join, which arrives on another connection.
+    has_pending_leave: Cell<bool>,
     assignment: RefCell<Vec<TopicPartition>>,
 }
 
@@ -60,6 +63,9 @@ impl ShareMember {
             let body = brokers.request(broker, (VERSION, &request), &mut random).await;
             is_full = true;
             if leaves {
+                brokers
+                    .trace(|| format!("share member {} leaves, confirmed: {}", self.number, body.is_some()));
+                self.has_pending_leave.set(body.is_none());
                 self.reset();
             } else if let Some(Err(error)) = body.map(|body| self.apply(&body, &mut is_full)) {
                 return brokers.fail(format!("share member {}: {error}", self.number));
@@ -74,12 +80,17 @@ impl ShareMember {
                 return Err(format!("epoch {} follows epoch {}", response.member_epoch, self.epoch.get()));
             }
             ErrorCode::None => {
+                // After a heartbeat that follows the join, a leave can no longer be waiting.
+                if self.epoch.get() > 0 {
+                    self.has_pending_leave.set(false);
+                }
                 self.epoch.set(response.member_epoch);
                 *is_full = false;
             }
             // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
             // then rejoins.
             ErrorCode::FencedMemberEpoch => self.reset(),
+            ErrorCode::UnknownMemberId if self.has_pending_leave.take() => self.reset(),
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}")),
         }
