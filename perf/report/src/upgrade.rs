@@ -1,4 +1,4 @@
-//! Brings the documents that earlier releases saved into today's form. No other module knows about them.
+//! Brings the documents that earlier releases saved into today's form.
 //!
 //! Every reader of a saved document parses it here. A missing `Option` needs no code. For any other new key, add its
 //! value in older documents to the `complete_` function of its document. `tools/tests/data` has reports of each

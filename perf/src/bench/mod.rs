@@ -14,7 +14,7 @@
 //! | `input_notes` | Notes about input that is valid, but probably not what was meant |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
-//! | `target` | The cluster under test, and whatever keeps it running |
+//! | `target` | The cluster under test, and its processes |
 //! | `launcher` | Starts a temporary cluster, on this machine or on SSH hosts |
 //! | `cluster` | The checks of `--nodes`, and `--kill-one` |
 //! | `broker_hosts` | The broker and the default settings for `--broker-hosts` |

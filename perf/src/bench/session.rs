@@ -395,7 +395,7 @@ impl BenchSession {
         &self.run_id
     }
 
-    /// Runs the load `resolved_load`, writes its report and deletes the topics that the load created. `name` selects a
+    /// Runs `resolved_load`, writes its report and deletes the topics that the load created. `name` selects a
     /// subfolder for one of several runs. If the deletion fails, [`BenchSession::stop`] returns the error.
     pub(super) fn measure(
         &mut self,

@@ -1,4 +1,4 @@
-//! The cluster under test, together with whatever keeps it running.
+//! The cluster under test, with its processes if the benchmark started them.
 
 use std::collections::BTreeSet;
 use std::path::Path;

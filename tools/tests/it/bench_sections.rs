@@ -1,4 +1,4 @@
-//! A report has the same sections for one broker or several, whoever started them.
+//! A report has the same sections for one local broker, a local cluster and an existing cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Finds out how a broker does its I/O.
+//! Reads a broker's I/O backend, and whether its buffers are registered.
 
 use client::admin;
 use deploy::Cluster;

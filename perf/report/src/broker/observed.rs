@@ -1,4 +1,4 @@
-//! What was observed of one broker, whoever started it and wherever it ran.
+//! The observed figures of one broker, local or remote.
 
 use serde::{Deserialize, Serialize};
 use text::units;

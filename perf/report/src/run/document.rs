@@ -229,11 +229,9 @@ impl RunReport {
     /// Caveats that do not affect the verdict.
     pub fn caveats(&self) -> Vec<String> {
         let clock = self.generator.clock_note().filter(|_| self.end_to_end_us.is_some());
-        let omb = self.setting("load.omb-revision").map(|_| {
-            "this OpenMessaging workload ran with its own topics and subscriptions; older reports, which lack \
-             load.omb-revision, used one topic and no consumer groups"
-                .to_string()
-        });
+        let omb = self
+            .setting("load.omb-revision")
+            .map(|_| "this OpenMessaging workload ran with its own topics and subscriptions".to_string());
         let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
         let growth = self.backlog_growth().map(|growth| format!("the result {}", growth.sentence()));
         let replicas = self.replicas.iter().filter_map(ReplicaHealth::caveat);

@@ -112,7 +112,7 @@ impl Experiment {
         Ok(Experiment { variants, disk, attempts: 0, running: None })
     }
 
-    /// Runs the load `load_options` on the brokers of variant `index`. Also returns the name of the run's directory.
+    /// Runs the load of `load_options` on the brokers of variant `index`. Also returns the name of the run's directory.
     pub(super) fn measure(
         &mut self,
         index: usize,
