@@ -23,9 +23,11 @@ Exit codes:
      a voter is not in sync, or there is no reachable active controller";
 
 const GROWING: &str = "\
-To add a broker, start it with an empty data directory, an unused ID and the
-inter-broker address of a running broker:
-  ringlog cluster join HOST:9091 --id 4 --interbroker 9091 --data DIR
+To add a broker, start it with an empty data directory, an unused ID, the
+cluster's secret in RINGLOG_INTERBROKER_SECRET and the inter-broker address
+of a running broker:
+  ringlog cluster join HOST:9192 --id 4 --data DIR \\
+    --listen NEW_HOST:9092 --interbroker NEW_HOST:9192
 It receives replicas of new topics. To move existing replicas to it, run:
   ringlog cluster add 4";
 

@@ -17,7 +17,11 @@ const SHARED_OPTIONS_MIN: usize = 3;
 
 /// The maximum number of flags that a link to shared options lists. For a larger set, the link shows the set's
 /// heading instead.
-const LISTED_FLAGS_MAX: usize = 20;
+const LISTED_FLAGS_MAX: usize = 10;
+
+/// The help headings whose options subcommands inherit. The page's introduction says so once, instead of a link
+/// under each subcommand.
+const INHERITED_HEADINGS: [&str; 2] = ["Global", "Security"];
 
 /// A table row that documents one argument.
 #[derive(Clone, PartialEq)]
@@ -75,7 +79,8 @@ fn page() -> String {
         "# Command reference".to_owned(),
         format!("<!-- Generated; do not edit. To regenerate, run: {UPDATE} -->"),
         "Every command accepts `--help`. Options that several commands accept are described once, under \
-         the first of them. For the keys of JSON output, see [Command output](command-output.md)."
+         the first of them. A subcommand also accepts the global and security options of the commands \
+         above it. For the keys of JSON output, see [Command output](command-output.md)."
             .to_owned(),
     ];
     for section in sections {
@@ -84,6 +89,10 @@ fn page() -> String {
         let mut tables: Vec<(String, Vec<Row>)> = Vec::new();
         for group in groups.iter().filter(|group| group.commands.contains(&section.name)) {
             own_rows.retain(|row| !group.rows.contains(row));
+            if inherits(&section.name, group) {
+                continue;
+            }
+
             let title = group_title(group);
             if group.commands[0] != section.name {
                 links.push(link(&group_label(group), &title));
@@ -115,7 +124,9 @@ fn collect_sections(command: &mut Command, name: &str, sections: &mut Vec<Sectio
     if !aliases.is_empty() {
         blocks.push(format!("Aliases: `{}`.", aliases.join("`, `")));
     }
-    blocks.push(code_block(&command.render_usage().to_string()));
+    if command.get_arguments().any(|arg| arg.is_positional() || arg.is_required_set()) {
+        blocks.push(code_block(&command.render_usage().to_string()));
+    }
     let children: Vec<String> = command
         .get_subcommands()
         .filter(|child| !child.is_hide_set())
@@ -161,6 +172,16 @@ fn shared_groups(sections: &[Section]) -> Vec<OptionGroup> {
         group.commands.len() > 1 && (group.rows.len() >= SHARED_OPTIONS_MIN || group.rows[0].is_global)
     });
     groups
+}
+
+/// Returns whether `command` has the options of `group` from its parent command.
+fn inherits(command: &str, group: &OptionGroup) -> bool {
+    let Some((parent, _)) = command.rsplit_once(' ') else { return false };
+    let row = &group.rows[0];
+
+    row.is_global
+        && INHERITED_HEADINGS.contains(&row.heading.as_str())
+        && group.commands.iter().any(|name| name == parent)
 }
 
 fn group_label(group: &OptionGroup) -> String {
