@@ -6,7 +6,7 @@ use std::sync::Once;
 use load::plan::{Mode, Plan};
 
 use super::load_options::LoadOptions;
-use super::{Bench, BenchArgs, BenchCommand, BrokerSettingChecks, Variation, slo};
+use super::{Bench, BenchArgs, BenchCommand, BrokerSettingChecks, Variation};
 
 /// Options for times that Kafka users usually write in milliseconds.
 const USUALLY_MILLISECONDS: [&str; 7] = [
@@ -135,14 +135,13 @@ pub(super) fn of_workload(text: &str) -> Vec<String> {
 /// Returns a note for each time without a unit that was probably meant as milliseconds. It scans the input's text,
 /// because a parsed time does not record whether it had a unit.
 fn bare_times(text: &str) -> Vec<String> {
-    let is_separator = |c: char| c.is_whitespace() || "=<>\"'".contains(c);
+    let is_separator = |c: char| c.is_whitespace() || "=\"'".contains(c);
     let words: Vec<&str> = text.split(is_separator).filter(|word| !word.is_empty()).collect();
     let note = |pair: &[&str]| {
         let (name, value) = (pair[0], pair[1]);
         let option = name.trim_start_matches('-');
         let is_ambiguous = value.replace('_', "").parse::<f64>().is_ok_and(|number| number > 0.0)
             && (USUALLY_MILLISECONDS.contains(&option)
-                || slo::is_latency(name)
                 || (USUALLY_SECONDS.contains(&option) && value.ends_with("000")));
         is_ambiguous
             .then(|| format!("{name} {value} means {value} seconds; write {value}ms for milliseconds"))
@@ -175,9 +174,7 @@ mod tests {
     #[test]
     fn only_times_that_look_like_milliseconds_get_a_note() {
         assert_eq!(bare_times("--linger 5"), ["--linger 5 means 5 seconds; write 5ms for milliseconds"]);
-        for line in
-            ["--request-timeout=30000", "compare rtt=2", "--limit p99=10", "--slo failover.pause_ms <= 500"]
-        {
+        for line in ["--request-timeout=30000", "compare rtt=2"] {
             assert_eq!(bare_times(line).len(), 1, "{line}");
         }
         let clear =
@@ -201,7 +198,7 @@ mod tests {
     #[test]
     fn workload_notes_ignore_comments() {
         assert!(of_workload("\n# linger = 5\n")[0].contains("empty"));
-        assert_eq!(of_workload("linger = 5 # rtt = 1\n[slo]\np99 = '< 3'").len(), 2);
+        assert_eq!(of_workload("linger = 5 # rtt = 1").len(), 1);
         assert!(crate::bench::builtin::workloads().all(|(_, text)| of_workload(text).is_empty()));
     }
 }

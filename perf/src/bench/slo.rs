@@ -1,16 +1,14 @@
 //! Service level objectives (SLOs), such as `produce.response_us.p99 < 3ms`. A violation gives exit code 99.
 //!
-//! A metric is identified by its path in `report.json`, or by a name that `--metric` accepts. The path implies its
-//! unit, and the limit may use any compatible unit.
+//! [`metric::resolve`] finds the metric. Its path implies its unit, and the limit may use any compatible unit.
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::LazyLock;
 
 use hdrhistogram::Histogram;
 use load::Outcome;
 use report::Run;
-use report::compare::metric::{self, METRICS};
+use report::compare::metric::{self, MetricSpec, split_percentile};
 use report::judge::{Figure, Limit, LimitVerdict, MetricUnit};
 use report::latency::percentile::Percentile;
 use report::run::data::{CheckVerdict, SloResult};
@@ -18,26 +16,6 @@ use report::traffic::faults::Faults;
 use report::traffic::send_delay::lower_bound_ns;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-
-use super::workload::nearest;
-
-static NUMBERS: LazyLock<Vec<String>> = LazyLock::new(report::run::numbers::paths);
-
-type HistogramOf = for<'a> fn(&'a Run, &'a Outcome) -> Option<&'a Histogram<u64>>;
-
-/// The latency distributions whose histograms are available, so that an SLO can name any of their percentiles.
-const HISTOGRAMS: [(&str, HistogramOf); 10] = [
-    ("produce.response_us", |run, _| run.latency.produce_response.as_ref()),
-    ("produce.service_us", |run, _| run.latency.produce_service.as_ref()),
-    ("end_to_end_us", |run, _| run.latency.end_to_end.as_ref()),
-    ("fetch_us", |run, _| run.latency.fetch.as_ref()),
-    ("transactions.commit_us", |_, outcome| Some(&outcome.transactions.as_ref()?.1.commit)),
-    ("transactions.pause_us", |_, outcome| Some(&outcome.transactions.as_ref()?.1.pause)),
-    ("consumer_groups.commit_us", |_, outcome| Some(&outcome.groups.as_ref()?.commit)),
-    ("consumer_groups.join_us", |_, outcome| Some(&outcome.groups.as_ref()?.join)),
-    ("consumer_groups.rebalance_pause_us", |_, outcome| Some(&outcome.groups.as_ref()?.rebalance_pause)),
-    ("consumer_groups.lag_records", |_, outcome| Some(&outcome.groups.as_ref()?.lag)),
-];
 
 /// The counts of errors that the data check found. They are also 0 if the check was incomplete, so 0 does not prove
 /// that the data is intact.
@@ -47,40 +25,57 @@ const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reorder
 #[derive(Clone, PartialEq, Debug)]
 pub struct Slo {
     key: String,
+    metric: MetricSpec,
     limit: Limit,
     /// The limit as the user wrote it.
     text: String,
 }
 
 impl Slo {
-    /// Parses a limit such as `< 3ms` on the metric `key`.
-    fn new(key: &str, limit: &str) -> Result<Slo, String> {
-        let (key, text) = (resolve(key.trim())?, limit.trim());
-        Ok(Slo { limit: Limit::parse(&key, text)?, key, text: text.to_string() })
+    /// Parses a limit such as `< 3ms` on the metric `name`.
+    fn new(name: &str, limit: &str) -> Result<Slo, String> {
+        let (name, metric) = metric::resolve(name.trim()).map_err(|error| error.to_string())?;
+        let is_plain = metric.over.is_none() && !metric.path.contains('|');
+        let key = if is_plain { metric.path.clone() } else { name };
+
+        let text = limit.trim();
+        let unit_path = if metric.over.is_none() { &metric.path } else { &key };
+        let limit = Limit::parse(unit_path, text)?;
+
+        // k6 reads a bare number as milliseconds, and other options here read it as seconds.
+        let number = text.trim_start_matches(['<', '>', '=', ' ']);
+        let is_bare = number.replace('_', "").parse::<f64>().is_ok_and(|number| number != 0.0);
+        if is_bare && MetricUnit::of(unit_path).microseconds().is_some() {
+            return Err(format!("the time {number} needs a unit; write {number}ms or {number}s"));
+        }
+        Ok(Slo { key, metric, limit, text: text.to_string() })
     }
 
-    /// Returns the metric's path in `report.json`, or its name if it is a ratio of two values there.
+    /// Returns the metric's path in `report.json`, or its name if no single path has its value.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
     }
 
+    /// Returns the metric's path in `report.json`, with `|` between alternatives.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.metric.path
+    }
+
     fn value(&self, document: &Value, run: &Run, outcome: &Outcome) -> Option<f64> {
-        if let Some((histogram_of, percentile)) = histogram_percentile(&self.key) {
-            let value = percentile.value(histogram_of(run, outcome)?)? as f64;
-            return Some(if MetricUnit::of(&self.key) == MetricUnit::Microseconds {
-                value / 1e3
-            } else {
-                value
-            });
+        if let Some((histogram, percentile)) = histogram_percentile(self.path(), run, outcome) {
+            let value = percentile.value(histogram)? as f64;
+            let is_time = MetricUnit::of(self.path()) == MetricUnit::Microseconds;
+            return Some(if is_time { value / 1e3 } else { value });
         }
-        if run.document.check.verdict == CheckVerdict::NotChecked && FAULT_COUNTS.contains(&self.key()) {
+        if run.document.check.verdict == CheckVerdict::NotChecked && FAULT_COUNTS.contains(&self.path()) {
             return None;
         }
-        if let Some((_, ratio)) = metric::lookup(&self.key).filter(|(_, spec)| spec.over.is_some()) {
-            return ratio.of(&metric::report(&run.document));
-        }
-        document.pointer(&format!("/{}", self.key.replace('.', "/")))?.as_f64()
+
+        // The limit must hold for every element of a list.
+        let nearest_to_violation = if self.limit.is_ceiling() { f64::max } else { f64::min };
+        self.metric.values(document).into_iter().reduce(nearest_to_violation)
     }
 
     /// Returns whether the metric's true value may be higher than `value`. That is so if it leaves out records that
@@ -90,26 +85,26 @@ impl Slo {
         if self.key == "failover.pause_ms" {
             return failed > 0 || value == 0.0;
         }
+        let path = self.path();
         let times_records =
-            ["produce.", "drain.produce_", "end_to_end_us."].iter().any(|path| self.key.starts_with(path));
-        let tail_share =
-            split_percentile(&self.key).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
+            ["produce.", "drain.produce_", "end_to_end_us."].iter().any(|part| path.contains(part));
+        let tail_share = split_percentile(path).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
         // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they
         // barely change it.
         times_records
-            && MetricUnit::of(&self.key) == MetricUnit::Microseconds
+            && MetricUnit::of(path) == MetricUnit::Microseconds
             && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
     }
 
     /// Returns the figure with its bounds. The send delay of each record narrows those of any percentile.
     fn figure(&self, value: Option<f64>, run: &Run, outcome: &Outcome) -> Figure {
-        let mut measurement = run.document.measurement(&self.key, value, 1.0, Some(&run.latency));
-        if let (Some(known), Some(delays), Some((histogram_of, percentile))) =
-            (&mut measurement.distribution, &outcome.send_delay, histogram_percentile(&self.key))
+        let mut measurement = run.document.measurement(self.path(), value, 1.0, Some(&run.latency));
+        if let Some(known) = &mut measurement.distribution
+            && let Some(delays) = &outcome.send_delay
+            && let Some((samples, percentile)) = histogram_percentile(self.path(), run, outcome)
         {
-            let low_ns = histogram_of(run, outcome)
-                .map(|samples| lower_bound_ns(samples, delays, percentile.quantile()));
-            known.without_delay_us = low_ns.map(|ns| ns as f64 / 1e3);
+            known.without_delay_us =
+                Some(lower_bound_ns(samples, delays, percentile.quantile()) as f64 / 1e3);
         }
         Figure::of(&run.document.facts(), &measurement)
     }
@@ -137,45 +132,31 @@ impl Slo {
 
 /// Evaluates each SLO against a run.
 pub(super) fn judge(slos: &[Slo], run: &Run, outcome: &Outcome) -> Vec<SloResult> {
-    let document = serde_json::to_value(&run.document).unwrap_or_default();
+    let document = metric::report(&run.document);
     slos.iter().map(|slo| slo.judge(&document, run, outcome)).collect()
 }
 
-/// Converts any spelling of a metric to its [key](Slo::key).
-fn resolve(name: &str) -> Result<String, String> {
-    if let Some((known, spec)) = metric::lookup(name) {
-        return Ok(if spec.over.is_some() { known } else { spec.path });
-    }
-    let key = split_percentile(name)
-        .map_or_else(|| name.to_string(), |(path, percentile)| format!("{path}.{}", percentile.key()));
-    if histogram_percentile(&key).is_some() || is_figure(&key) {
-        return Ok(key);
-    }
-    let near =
-        nearest(name, NUMBERS.iter().map(String::as_str).chain(METRICS.iter().map(|(known, _)| *known)));
-    let hint = near.map_or_else(
-        || "write a name such as p99, end_to_end_p99 or throughput, or a path in report.json".to_string(),
-        |near| format!("did you mean {near}?"),
-    );
-    Err(format!("{name} is not a metric; {hint}"))
-}
-
-/// Returns whether `name` is a metric that is reported in microseconds or milliseconds.
-pub(super) fn is_latency(name: &str) -> bool {
-    let key = metric::lookup(name).map_or_else(|| name.to_string(), |(_, spec)| spec.path);
-    matches!(MetricUnit::of(&key), MetricUnit::Microseconds | MetricUnit::Milliseconds)
-        && (histogram_percentile(&key).is_some() || is_figure(&key))
-}
-
-/// Splits `fetch_us.p99.5` into the distribution's path and the percentile.
-fn split_percentile(key: &str) -> Option<(&str, Percentile)> {
-    let dot = key.rfind(".p")?;
-    Some((&key[..dot], key[dot + 1..].parse().ok()?))
-}
-
-fn histogram_percentile(key: &str) -> Option<(HistogramOf, Percentile)> {
-    let (path, percentile) = split_percentile(key)?;
-    HISTOGRAMS.iter().find(|(known, _)| *known == path).map(|(_, of)| (*of, percentile))
+/// If `path` is a percentile of one of [`metric::HISTOGRAMS`] that the run recorded, returns both.
+fn histogram_percentile<'a>(
+    path: &str,
+    run: &'a Run,
+    outcome: &'a Outcome,
+) -> Option<(&'a Histogram<u64>, Percentile)> {
+    let (distribution, percentile) = split_percentile(path)?;
+    let histogram = match distribution {
+        "produce.response_us" => run.latency.produce_response.as_ref()?,
+        "produce.service_us" => run.latency.produce_service.as_ref()?,
+        "end_to_end_us" => run.latency.end_to_end.as_ref()?,
+        "fetch_us" => run.latency.fetch.as_ref()?,
+        "transactions.commit_us" => &outcome.transactions.as_ref()?.1.commit,
+        "transactions.pause_us" => &outcome.transactions.as_ref()?.1.pause,
+        "consumer_groups.commit_us" => &outcome.groups.as_ref()?.commit,
+        "consumer_groups.join_us" => &outcome.groups.as_ref()?.join,
+        "consumer_groups.rebalance_pause_us" => &outcome.groups.as_ref()?.rebalance_pause,
+        "consumer_groups.lag_records" => &outcome.groups.as_ref()?.lag,
+        _ => return None,
+    };
+    Some((histogram, percentile))
 }
 
 /// Parses the command-line form, such as `produce.response_us.p99 < 3ms`.
@@ -199,11 +180,6 @@ impl fmt::Display for Slo {
 pub(super) fn table<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Slo>, D::Error> {
     let limits = std::collections::BTreeMap::<String, String>::deserialize(deserializer)?;
     limits.iter().map(|(key, limit)| Slo::new(key, limit).map_err(serde::de::Error::custom)).collect()
-}
-
-/// Returns whether `key` is the path of a number in a report that is not inside a list.
-fn is_figure(key: &str) -> bool {
-    NUMBERS.iter().any(|path| path == key)
 }
 
 #[cfg(test)]
@@ -284,19 +260,67 @@ mod tests {
     }
 
     #[test]
-    fn every_comparison_metric_can_be_limited_and_its_key_can_be_compared() {
-        for (name, _) in METRICS.iter() {
-            let key = resolve(name).expect(name);
-            assert_eq!(metric::lookup(&key).expect(name).0, *name);
+    fn a_time_needs_its_unit() {
+        for limit in ["p99 < 20", "failover.pause_ms <= 1_500", "drain_time<0.5", "before_p99 < 20"] {
+            assert!(limit.parse::<Slo>().is_err_and(|error| error.contains("needs a unit")), "{limit}");
         }
-        assert_eq!(resolve("p99.9").as_deref(), Ok("produce.response_us.p999"));
+        for limit in
+            ["p99 < 20ms", "p99 > 0", "lost < 20", "cpu_per_gb < 20", "produce.response_us.count > 20"]
+        {
+            assert!(limit.parse::<Slo>().is_ok(), "{limit}");
+        }
+    }
+
+    /// Adds the path of each number in `value`, with an index for the first and the last element of each list.
+    fn collect_numbers(value: &Value, path: &str, found: &mut Vec<(String, f64)>) {
+        match value {
+            Value::Number(number) => found.push((path[1..].to_string(), number.as_f64().unwrap())),
+            Value::Object(fields) => {
+                fields
+                    .iter()
+                    .for_each(|(key, field)| collect_numbers(field, &format!("{path}.{key}"), found));
+            }
+            Value::Array(list) if list.first().is_some_and(Value::is_object) => {
+                for index in [0, list.len() - 1] {
+                    collect_numbers(&list[index], &format!("{path}[{index}]"), found);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the value that `--slo` finds for `name`, after checking that `--metric` finds the same.
+    fn value_of(name: &str, run: &Run, document: &Value) -> f64 {
+        static OUTCOME: std::sync::LazyLock<Outcome> = std::sync::LazyLock::new(|| {
+            let plan = resolve_load(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+            PartialRun::new(&plan).outcome()
+        });
+        let slo: Slo = format!("{name} >= 0").parse().expect(name);
+        let limited = slo.value(document, run, &OUTCOME).expect(name);
+
+        let compared = metric::resolve(name).expect(name).1.of(document).expect(name);
+        assert!((limited - compared).abs() <= 1e-3, "{name}: {limited} and {compared}");
+        limited
+    }
+
+    #[test]
+    fn every_number_of_a_report_is_a_metric() {
+        let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
+        let document = metric::report(&run.document);
+        let mut numbers = Vec::new();
+        collect_numbers(&document, "", &mut numbers);
+
+        assert!(numbers.len() > 500);
+        for (path, expected) in numbers {
+            assert!((value_of(&path, &run, &document) - expected).abs() <= 1e-3, "{path}");
+        }
     }
 
     #[test]
     fn unknown_metric_is_rejected_with_a_suggestion() {
         let refused = |text: &str| text.parse::<Slo>().expect_err("a typo");
         assert!(refused("produce.response_us.p99x < 3ms").contains("did you mean produce.response_us.p9"));
-        assert!(refused("run_id < 3").contains("is not a metric"));
+        assert!(refused("run_id < 3").contains("unknown metric"));
         assert!(refused("produce.response_us.p99 < soon").contains("not a time"));
         assert!(refused("produce.response_us.p99 = 3ms").contains("is not a limit"));
     }

@@ -159,11 +159,11 @@ fn a_key_is_described_only_under_its_own_path() {
 }
 
 #[test]
-fn an_slo_accepts_exactly_the_numbers_outside_lists() {
+fn the_metrics_are_exactly_the_numbers_of_a_report() {
     let (keys, accepted) = (sample_keys(), numbers::paths());
 
     for (path, value) in &keys {
-        if value.is_number() && !path.contains("[]") {
+        if value.is_number() {
             assert!(accepted.contains(path), "{path} is missing from numbers.rs");
         }
     }

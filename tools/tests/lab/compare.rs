@@ -364,10 +364,7 @@ fn usage_errors_exit_with_2() {
     for (args, words) in [
         (vec!["report", "compare", "a", "empty"], "contains no run"),
         (vec!["report", "compare", "a", "nowhere"], "cannot list nowhere"),
-        (
-            vec!["report", "compare", "a", "b", "--metric", "speed"],
-            "unknown metric `speed`; available metrics: throughput",
-        ),
+        (vec!["report", "compare", "a", "b", "--metric", "speed"], "unknown metric `speed`; "),
     ] {
         let said = ringlog(root.path(), &args);
         assert_eq!(said.code, Some(2), "{args:?}: {}", said.err);

@@ -43,7 +43,6 @@ pub mod verdict;
 
 use std::path::{Path, PathBuf};
 
-use metric::METRICS;
 use overlay::OverlayDocument;
 use runs::RunSet;
 use source::Source;
@@ -74,11 +73,8 @@ pub enum CompareError {
     #[error("run {} failed its data check; use --force to compare it anyway", .0.join(", "))]
     Broken(Vec<String>),
     /// The requested metric does not exist.
-    #[error("unknown metric `{name}`; available metrics: {}, and other percentiles such as produce_p95", names().join(", "))]
-    NoMetric {
-        /// The requested name.
-        name: String,
-    },
+    #[error(transparent)]
+    NoMetric(#[from] metric::UnknownMetric),
 }
 
 /// Compares two sets of runs. `stores` lists the directories to search for noise floors.
@@ -156,20 +152,15 @@ pub fn compare_sources(
     Ok(document)
 }
 
-/// Returns the names of the predefined metrics.
-fn names() -> Vec<&'static str> {
-    METRICS.iter().map(|(name, _)| *name).collect()
-}
-
 /// Checks that all named metrics exist.
 ///
 /// # Errors
 /// Returns [`CompareError::NoMetric`] for the first unknown name.
 pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
-    match names.iter().find(|name| metric::lookup(name).is_none()) {
-        Some(name) => Err(CompareError::NoMetric { name: name.clone() }),
-        None => Ok(()),
+    for name in names {
+        metric::resolve(name)?;
     }
+    Ok(())
 }
 
 /// Computes the noise floor from a set of identical runs, saves it in `store` and returns it with its path. If

@@ -34,9 +34,7 @@ impl FigureKind {
         match MetricUnit::of(path) {
             _ if path == "broker.cpu_seconds" => FigureKind::Cost,
             _ if path.ends_with("_per_s") || path == "validity.achieved_share" => FigureKind::Throughput,
-            // A ratio to a hardware limit names its figure in brackets.
-            _ if path.contains('[') => FigureKind::Other,
-            MetricUnit::Microseconds if path.starts_with("end_to_end_us.") => FigureKind::EndToEnd,
+            MetricUnit::Microseconds if path.contains("end_to_end_us.") => FigureKind::EndToEnd,
             MetricUnit::Microseconds => FigureKind::Latency,
             MetricUnit::Milliseconds | MetricUnit::Seconds => FigureKind::Duration,
             MetricUnit::Bytes | MetricUnit::Share | MetricUnit::Number => FigureKind::Other,

@@ -2,6 +2,8 @@
 
 use text::quantity::{Bytes, DurationArg, Fraction};
 
+use crate::compare::metric::without_selectors;
+
 /// A metric's unit, derived from its path in `report.json`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants are the units' names")]
@@ -17,6 +19,7 @@ pub enum MetricUnit {
 impl MetricUnit {
     /// Returns the unit of the metric at `path`.
     pub fn of(path: &str) -> MetricUnit {
+        let path = without_selectors(path).replace("[]", "");
         let says = |end: &str| path.split('.').any(|part| part.ends_with(end) && !part.ends_with("_per_s"));
         match () {
             () if path.ends_with(".count") => MetricUnit::Number,
@@ -30,7 +33,7 @@ impl MetricUnit {
     }
 
     /// The length of a unit of time.
-    pub(super) fn microseconds(self) -> Option<f64> {
+    pub fn microseconds(self) -> Option<f64> {
         match self {
             MetricUnit::Microseconds => Some(1.0),
             MetricUnit::Milliseconds => Some(1e3),

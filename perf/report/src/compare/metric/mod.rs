@@ -1,4 +1,13 @@
-//! Defines the metrics that can be compared. Each has a path in `report.json`, a unit and a direction of improvement.
+//! Resolves the metrics of `--slo` and `--metric`. Each has a path in `report.json`, a unit and a direction of
+//! improvement.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `names` | Short names, such as `response_p99` |
+//! | `path` | Finds the numbers at a path |
+
+mod names;
+mod path;
 
 use std::sync::LazyLock;
 
@@ -6,13 +15,35 @@ use load::interval::{LatencyKind, LatencySet};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+pub use self::path::without_selectors;
 use super::stats::BetterDirection;
 use crate::RunReport;
+use crate::judge::MetricUnit;
 use crate::latency::percentile::Percentile;
 use crate::latency::quantile::STANDARD_PERCENTILES;
+use crate::run::numbers;
+
+static NUMBERS: LazyLock<Vec<String>> = LazyLock::new(numbers::paths);
+
+/// The distributions whose histograms a run records, so that a metric can be any of their percentiles.
+pub const HISTOGRAMS: [&str; 10] = [
+    "produce.response_us",
+    "produce.service_us",
+    "end_to_end_us",
+    "fetch_us",
+    "transactions.commit_us",
+    "transactions.pause_us",
+    "consumer_groups.commit_us",
+    "consumer_groups.join_us",
+    "consumer_groups.rebalance_pause_us",
+    "consumer_groups.lag_records",
+];
+
+/// The Jaro-Winkler similarity from which a name is suggested for a misspelt one.
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// Defines how to compute a metric from a run's report.
-#[derive(Deserialize, Debug, Clone)]
+#[derive(Deserialize, Debug, Clone, PartialEq)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct MetricSpec {
     /// The metric's display name.
@@ -21,8 +52,7 @@ pub struct MetricSpec {
     pub unit: String,
     /// Whether higher or lower values are better.
     pub better: BetterDirection,
-    /// The dot-separated path in `report.json`. `list[key=text,key=text]` selects the first element in which each
-    /// `key` equals or contains its `text`.
+    /// The dot-separated path in `report.json`. A list takes a selector: `[key=text]`, an index, or `[]` for all.
     pub path: String,
     /// The path of a value to divide by, if any.
     pub over: Option<String>,
@@ -36,14 +66,62 @@ fn one() -> f64 {
 }
 
 impl MetricSpec {
-    /// Returns the metric's value in `report`, or `None` if it is missing.
+    /// Returns the metric's value in `report`, or `None` if it is missing. Of several values, the worst counts.
     pub fn of(&self, report: &Value) -> Option<f64> {
-        let above = find(report, &self.path)?;
-        let below = match &self.over {
-            None => 1.0,
-            Some(path) => find(report, path).filter(|below| *below != 0.0)?,
+        let worse = if self.better == BetterDirection::Higher { f64::min } else { f64::max };
+        self.values(report).into_iter().reduce(worse)
+    }
+
+    /// Returns the metric's value for each element that its path selects.
+    pub fn values(&self, report: &Value) -> Vec<f64> {
+        let divisor = match &self.over {
+            None => Some(1.0),
+            Some(over) => path::numbers(report, over).pop().filter(|divisor| *divisor != 0.0),
         };
-        Some(above / below * self.scale)
+        let Some(divisor) = divisor else { return Vec::new() };
+
+        path::numbers(report, &self.path).into_iter().map(|value| value / divisor * self.scale).collect()
+    }
+
+    /// The metric at `path`, whose keys imply its unit and its direction.
+    fn at(label: &str, path: String) -> MetricSpec {
+        const HIGHER_IS_BETTER: [&str; 14] = [
+            "_per_s",
+            "achieved_share",
+            "read_share",
+            "replication.share",
+            "compression_ratio",
+            "limit_in_s",
+            ".count",
+            ".records",
+            ".bytes",
+            ".commits",
+            ".accepted",
+            "check.sent",
+            "check.acked",
+            "check.read",
+        ];
+        let is_higher_better = HIGHER_IS_BETTER.iter().any(|end| path.ends_with(end));
+
+        let unit = match MetricUnit::of(&path) {
+            MetricUnit::Microseconds => "us",
+            MetricUnit::Milliseconds => "ms",
+            MetricUnit::Seconds => "s",
+            MetricUnit::Bytes => "bytes",
+            MetricUnit::Share => "of 1",
+            MetricUnit::Number if path.ends_with("mb_per_s") => "MB/s",
+            MetricUnit::Number if path.ends_with("mib_per_s") => "MiB/s",
+            MetricUnit::Number if path.ends_with("records_per_s") => "records/s",
+            MetricUnit::Number => "",
+        };
+        MetricSpec {
+            label: label.to_string(),
+            unit: unit.to_string(),
+            better: if is_higher_better { BetterDirection::Higher } else { BetterDirection::Lower },
+            path,
+            over: None,
+            scale: 1.0,
+        }
     }
 }
 
@@ -110,15 +188,12 @@ pub(crate) struct LatencyMetric {
 }
 
 impl LatencyMetric {
-    /// Parses a name such as `produce_p99`, its path in `report.json`, or a percentile alone, which refers to the
-    /// produce response time.
+    /// Parses a name such as `produce_p99`, or its path in `report.json`.
     pub(crate) fn parse(name: &str) -> Option<LatencyMetric> {
-        LATENCIES.into_iter().find_map(|(prefix, path, kind)| {
-            let after = |start: &str, separator: char| name.strip_prefix(start)?.strip_prefix(separator);
-            let alone = (kind == LatencyKind::Response).then_some(name);
-            let percentile = after(prefix, '_').or(after(path, '.')).or(alone)?.parse().ok()?;
-            Some(LatencyMetric { prefix, path, kind, percentile })
-        })
+        let path = names::path_of(name).unwrap_or_else(|| name.to_string());
+        let (distribution, percentile) = split_percentile(&path)?;
+        let (prefix, path, kind) = LATENCIES.into_iter().find(|(_, path, _)| *path == distribution)?;
+        Some(LatencyMetric { prefix, path, kind, percentile })
     }
 
     pub(crate) fn name(self) -> String {
@@ -153,15 +228,77 @@ impl LatencyMetric {
     }
 }
 
+/// A name that is neither a metric nor the path of a number in `report.json`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unknown metric `{name}`; {hint}")]
+pub struct UnknownMetric {
+    name: String,
+    hint: String,
+}
+
 /// Finds a metric by any of its spellings, and returns its name in JSON output and its definition. Every option that
 /// takes a metric resolves it here.
+///
+/// # Errors
+/// If no metric has this name.
+pub fn resolve(name: &str) -> Result<(String, MetricSpec), UnknownMetric> {
+    lookup(name).ok_or_else(|| UnknownMetric { name: name.to_string(), hint: hint(name) })
+}
+
+/// [`resolve`] for a name that the user did not just type.
 pub fn lookup(name: &str) -> Option<(String, MetricSpec)> {
+    let name = name.trim();
     if let Some(latency) = LatencyMetric::parse(name) {
         return Some((latency.name(), latency.spec()));
     }
-    let found =
-        METRICS.iter().find(|(known, spec)| *known == name || (spec.over.is_none() && spec.path == name));
-    found.map(|(known, spec)| (known.to_string(), spec.clone()))
+
+    let short = names::path_of(name);
+    let path = with_percentile_key(short.as_deref().unwrap_or(name));
+    let spelling = names::normalized(name);
+    let predefined = METRICS.iter().find(|(known, spec)| {
+        *known == spelling
+            || names::normalized(&spec.label) == spelling
+            || (spec.over.is_none() && spec.path == path)
+    });
+    if let Some((known, spec)) = predefined {
+        return Some((known.to_string(), spec.clone()));
+    }
+
+    let known = if short.is_some() { name.to_string() } else { path.clone() };
+    path.split('|').all(is_number).then(|| (known.clone(), MetricSpec::at(&known, path.clone())))
+}
+
+/// Splits `fetch_us.p99.5` into the distribution's path and the percentile.
+pub fn split_percentile(path: &str) -> Option<(&str, Percentile)> {
+    let dot = path.rfind(".p")?;
+    Some((&path[..dot], path[dot + 1..].parse().ok()?))
+}
+
+/// Respells a final `p99.9` as the key `p999`.
+fn with_percentile_key(path: &str) -> String {
+    match split_percentile(path) {
+        Some((distribution, percentile)) => format!("{distribution}.{}", percentile.key()),
+        None => path.to_string(),
+    }
+}
+
+fn is_number(path: &str) -> bool {
+    let has_histogram = split_percentile(path).is_some_and(|(of, _)| HISTOGRAMS.contains(&of));
+    has_histogram || (NUMBERS.contains(&without_selectors(path)) && path::malformed_selector(path).is_none())
+}
+
+fn hint(name: &str) -> String {
+    if let Some(selector) = path::malformed_selector(name) {
+        return format!("replace [{selector}] with an index, a condition such as [id=1], or [] for all");
+    }
+
+    let predefined = METRICS.iter().map(|(known, _)| known.to_string());
+    let candidates = names::examples().chain(NUMBERS.iter().cloned()).chain(predefined);
+    let scored = candidates.map(|known| (strsim::jaro_winkler(name, &known), known));
+    match scored.max_by(|a, b| a.0.total_cmp(&b.0)) {
+        Some((similarity, known)) if similarity >= SIMILARITY_MIN => format!("did you mean {known}?"),
+        _ => "write a name such as p99, end_to_end_p99 or throughput, or a path in report.json".to_string(),
+    }
 }
 
 /// Converts metric names to the spelling used in JSON output, such as `produce_p999` for `produce_p99.9`.
@@ -169,12 +306,12 @@ pub(crate) fn canonical(names: &[String]) -> Vec<String> {
     names.iter().map(|name| lookup(name).map_or_else(|| name.clone(), |(known, _)| known)).collect()
 }
 
-/// [`METRICS`], followed by the other percentiles among `chosen`.
+/// [`METRICS`], followed by the other metrics among `chosen`.
 pub(crate) fn including(chosen: &[String]) -> Vec<(String, MetricSpec)> {
     let mut all: Vec<_> = METRICS.iter().map(|(name, spec)| (name.to_string(), spec.clone())).collect();
-    for metric in chosen.iter().filter_map(|name| LatencyMetric::parse(name)) {
-        if all.iter().all(|(name, _)| *name != metric.name()) {
-            all.push((metric.name(), metric.spec()));
+    for (name, spec) in chosen.iter().filter_map(|name| lookup(name)) {
+        if all.iter().all(|(known, _)| *known != name) {
+            all.push((name, spec));
         }
     }
     all
@@ -192,39 +329,6 @@ pub fn report(document: &RunReport) -> Value {
     report
 }
 
-/// A number by its path, see [`MetricSpec::path`].
-fn find(report: &Value, path: &str) -> Option<f64> {
-    let mut at = report;
-    let mut rest = path;
-    while !rest.is_empty() {
-        let end = rest.find(['.', '[']).unwrap_or(rest.len());
-        let (key, tail) = rest.split_at(end);
-        if !key.is_empty() {
-            at = at.get(key)?;
-        }
-        rest = match tail.strip_prefix('[') {
-            Some(condition) => {
-                let (condition, tail) = condition.split_once(']')?;
-                at = at.as_array()?.iter().find(|element| condition.split(',').all(|c| holds(element, c)))?;
-                tail
-            }
-            None => tail,
-        };
-        rest = rest.strip_prefix('.').unwrap_or(rest);
-    }
-    at.as_f64()
-}
-
-fn holds(element: &Value, condition: &str) -> bool {
-    let Some((key, wanted)) = condition.split_once('=') else { return false };
-    match element.get(key) {
-        Some(Value::String(text)) => text == wanted,
-        Some(Value::Bool(flag)) => wanted == flag.to_string(),
-        Some(Value::Array(all)) => all.iter().any(|one| one == wanted),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -232,23 +336,37 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn metrics_are_found_by_path_and_divided() {
-        let report = json!({
-            "broker": {"cpu_seconds": 3.0}, "throughput": {"bytes": 2e9, "none": null},
-            "shares": [{"figure": "a", "share": 0.5}, {"figure": "b", "rows": ["x", "y"], "binding": true, "share": 0.75}],
-        });
-        assert_eq!(find(&report, "broker.cpu_seconds"), Some(3.0));
-        assert_eq!(find(&report, "shares[figure=b].share"), Some(0.75));
-        assert_eq!(find(&report, "shares[rows=y].share"), Some(0.75));
-        assert_eq!(find(&report, "shares[figure=b,binding=true].share"), Some(0.75));
-        assert_eq!(find(&report, "shares[figure=a,binding=true].share"), None);
-        for missing in
-            ["throughput.none", "throughput.nothing", "shares[figure=c].share", "shares[", "broker"]
-        {
-            assert_eq!(find(&report, missing), None, "{missing}");
+    fn the_worst_element_of_a_list_counts() {
+        let broker =
+            |p99: u32, rate: u32| json!({"fetch_us": {"p99": p99}, "throughput": {"mb_per_s": rate}});
+        let report = json!({"per_broker": [broker(1, 5), broker(3, 4), broker(2, 6)]});
+        let value = |name| resolve(name).unwrap().1.of(&report);
+
+        assert_eq!(value("per_broker[].fetch_us.p99"), Some(3.0));
+        assert_eq!(value("per_broker[].throughput.mb_per_s"), Some(4.0));
+    }
+
+    #[test]
+    fn all_spellings_of_a_metric_resolve_to_one_name() {
+        for spelling in ["p99.9", "p999", "response_p99.9", "produce p99.9", "produce.response_us.p99.9"] {
+            assert_eq!(resolve(spelling).unwrap().0, "produce_p999", "{spelling}");
         }
-        let (_, cpu) = METRICS.iter().find(|(name, _)| *name == "cpu_per_gb").expect("a metric");
-        assert_eq!(cpu.of(&report), Some(1.5), "seconds per 10^9 bytes");
+        for (name, spec) in METRICS.iter() {
+            assert_eq!(resolve(&spec.label).unwrap().0, *name);
+        }
+    }
+
+    #[test]
+    fn an_unknown_metric_gets_a_hint() {
+        for (name, hint) in [
+            ("end_to_edn_p99", "did you mean end_to_end_p99?"),
+            ("per_broker[first].fetch_us.p99", "replace [first]"),
+            ("drain.produce_before_us.p95", "did you mean drain.produce_before_us.p9"),
+            ("zzz", "write a name such as"),
+        ] {
+            let message = resolve(name).unwrap_err().to_string();
+            assert!(message.contains(hint), "{message}");
+        }
     }
 
     #[test]

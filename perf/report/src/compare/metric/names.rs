@@ -1,0 +1,86 @@
+//! The short names of metrics. They include every name that a summary prints.
+
+use crate::latency::percentile::Percentile;
+
+/// The names of single figures, with their paths in `report.json`. [`METRICS`](super::METRICS) has more.
+const FIGURES: &[(&str, &str)] = &[
+    ("in", "throughput.mb_per_s"),
+    ("out", "throughput_read.mb_per_s"),
+    ("records_per_s", "throughput.records_per_s"),
+    ("sent", "check.sent"),
+    ("read", "check.read"),
+    ("lost", "check.lost"),
+    ("duplicate", "check.duplicate"),
+    ("reordered", "check.reordered"),
+    ("corrupt", "check.corrupt"),
+    ("expired", "check.expired"),
+    ("redelivered", "check.redelivered"),
+    ("unchecked", "check.unchecked"),
+    ("write_amplification", "disk.write_amplification"),
+    ("queue_depth", "disk.queue_depth"),
+    ("steal", "validity.steal_share"),
+];
+
+/// The names of distributions, with their paths. A name takes a statistic, as in `response_p99` or `commit_max`.
+const DISTRIBUTIONS: &[(&str, &str)] = &[
+    ("produce", "produce.response_us"),
+    ("response", "produce.response_us"),
+    ("service", "produce.service_us"),
+    ("end_to_end", "end_to_end_us"),
+    ("end2end", "end_to_end_us"),
+    ("fetch", "fetch_us"),
+    ("1_replica", "cluster.replication.without.response_us"),
+    ("commit", "transactions.commit_us"),
+    ("pause", "transactions.pause_us"),
+    ("offsets", "consumer_groups.commit_us"),
+    ("join", "consumer_groups.join_us"),
+    ("rebalance", "consumer_groups.rebalance_pause_us"),
+    ("lag", "consumer_groups.lag_records"),
+    ("before", "drain.produce_before_us|faults.before.response_us"),
+    ("during", "drain.produce_during_us"),
+];
+
+/// Returns the path in `report.json` that a short name stands for.
+pub(super) fn path_of(name: &str) -> Option<String> {
+    let name = normalized(name);
+    figure(&name).or_else(|| statistic_of_distribution(&name))
+}
+
+/// Makes the spellings `end-to-end p99` and `end_to_end_p99` equal.
+pub(super) fn normalized(name: &str) -> String {
+    name.replace([' ', '-'], "_").to_ascii_lowercase()
+}
+
+/// The names from which to suggest a replacement for a misspelt one.
+pub(super) fn examples() -> impl Iterator<Item = String> {
+    let figures = FIGURES.iter().map(|(name, _)| name.to_string());
+    figures.chain(DISTRIBUTIONS.iter().map(|(name, _)| format!("{name}_p99")))
+}
+
+fn figure(name: &str) -> Option<String> {
+    FIGURES.iter().find(|(known, _)| *known == name).map(|(_, path)| path.to_string())
+}
+
+/// A statistic alone, such as `p99`, refers to the produce response time.
+fn statistic_of_distribution(name: &str) -> Option<String> {
+    let (distribution, statistic) = name.rsplit_once('_').unwrap_or(("produce", name));
+    let key = match statistic {
+        "min" | "mean" | "max" => statistic.to_string(),
+        _ => statistic.parse::<Percentile>().ok()?.key(),
+    };
+
+    let named = DISTRIBUTIONS.iter().find(|(known, _)| *known == distribution);
+    let paths = named.map(|(_, path)| path.to_string()).or_else(|| numbered_distribution(distribution))?;
+    Some(paths.split('|').map(|path| format!("{path}.{key}")).collect::<Vec<_>>().join("|"))
+}
+
+/// The rows of a summary that have a number, such as `broker 2`.
+fn numbered_distribution(name: &str) -> Option<String> {
+    let (row, number) = name.rsplit_once('_')?;
+    let number: usize = number.parse().ok()?;
+    match row {
+        "broker" => Some(format!("per_broker[id={number}].produce.response_us")),
+        "during" | "after" => Some(format!("faults.commands[{}].{row}.response_us", number.checked_sub(1)?)),
+        _ => None,
+    }
+}
