@@ -8,6 +8,11 @@ use text::units;
 /// Returns a summary of replication and failover, one sentence per element. Empty for a single broker without leader
 /// changes.
 pub fn sentences(document: &RunReport) -> Vec<String> {
+    replication(document).into_iter().chain(document.failover.as_ref().map(failover)).collect()
+}
+
+/// States the cost of replication, and warns if the brokers compete for one machine.
+pub(crate) fn replication(document: &RunReport) -> Vec<String> {
     let cluster = document.cluster.as_ref();
     let replication = cluster.and_then(|cluster| Some((cluster, cluster.replication.as_ref()?)));
     let replication = replication.and_then(|(cluster, both)| share(document, cluster, both));
@@ -20,7 +25,7 @@ pub fn sentences(document: &RunReport) -> Vec<String> {
             if cluster.cpus == 1 { "" } else { "s" }
         )
     });
-    replication.into_iter().chain(shared).chain(document.failover.as_ref().map(failover)).collect()
+    replication.into_iter().chain(shared).collect()
 }
 
 fn share(document: &RunReport, cluster: &Cluster, both: &Replication) -> Option<String> {
@@ -42,7 +47,7 @@ fn share(document: &RunReport, cluster: &Cluster, both: &Replication) -> Option<
     Some(format!("{takes}: {with} with {} replicas, {without} with one (interleaved runs)", cluster.replicas))
 }
 
-fn failover(seen: &Failover) -> String {
+pub(crate) fn failover(seen: &Failover) -> String {
     let partitions = |count: u32| format!("{count} partition{}", if count == 1 { "" } else { "s" });
     let what = match seen.killed {
         Some(KilledBroker { node, led, after_s }) => {

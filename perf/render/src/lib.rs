@@ -5,7 +5,8 @@
 //! |---|---|
 //! | [`page`] | Self-contained HTML pages |
 //! | [`summary`], [`live`] | A run's summary and progress bar |
-//! | [`cluster`] | The sentences on replication and failover |
+//! | [`answer`] | The first sentence of a run's page and summary |
+//! | [`cluster`], `faults`, `groups` | The text on replication, faults and consumer groups |
 //! | [`compare`] | Comparisons as text and Markdown |
 //! | [`save`] | Saves results together with their pages |
 //!
@@ -15,8 +16,11 @@
 #[macro_use]
 extern crate text;
 
+pub mod answer;
 pub mod cluster;
 pub mod compare;
+mod faults;
+mod groups;
 pub mod live;
 pub mod page;
 #[cfg(feature = "sample-reports")]

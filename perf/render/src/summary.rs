@@ -1,44 +1,53 @@
-//! Formats the summary that `ringlog bench` prints at the end of a run.
+//! Formats the summary that `ringlog bench` prints at the end of a run: the answer, the main figures, the verdict and
+//! the warnings that call for action. The page has everything else.
 
 use std::fmt::Write;
 
+use report::assess::question::Question;
 use report::assess::validity;
-use report::broker::observed::ObservedBroker;
-use report::host::disk::per_s;
+use report::broker::attribution::LatencyCause;
 use report::latency::figures::Percentiles;
-use report::latency::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
-use report::run::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
-use report::run::document::{Transactions, Validity};
-use report::traffic::groups::{ConsumerGroups, share_sentence};
+use report::latency::quantile::STANDARD_PERCENTILES;
+use report::run::data::{CheckVerdict, OTHERS_SHARE_MAX};
+use report::run::document::Validity;
 use report::{Run, RunReport};
 use text::{terminal, units};
 
-use crate::cluster::sentences;
+use crate::answer::{answer, bottleneck};
+use crate::{cluster, faults, groups};
 
-/// The maximum number of brokers that the summary lists. The HTML page lists more.
-const LISTED_MAX: usize = 5;
+/// The width of a latency row's name.
+const NAME_WIDTH: usize = 12;
 
 /// Prints [`summary`] to standard output.
 pub fn print_summary(run: &Run) {
     terminal::print(&summary(run));
 }
 
-/// Formats the figures, the verdict and its caveats, and for an invalid run one command to try. Diagnostics and
-/// further advice are on the page.
+/// Formats the summary of a run.
 pub fn summary(run: &Run) -> String {
-    let mut out = figures(run);
     let document = &run.document;
-    brokers(&mut out, document);
-    sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
+    let mut out = String::new();
+    line(&mut out, &format!("{}.", answer(document)));
+
+    latencies(&mut out, document);
+    drain(&mut out, document);
+    groups::summary(&mut out, document);
+    faults::summary(&mut out, document);
+    throughput(&mut out, document);
+    if let Some(transactions) = &document.transactions {
+        line(&mut out, &format!("transactions: {}", transactions.sentence()));
+    }
+
+    causes(&mut out, document);
     shares(&mut out, document);
     generator_ceiling(&mut out, &document.validity);
 
+    check(&mut out, document);
     verdict(&mut out, document);
-    document
-        .broker_notes()
-        .into_iter()
-        .chain(document.caveats())
-        .for_each(|note| line(&mut out, &format!("note: {note}")));
+    for note in document.broker_notes().into_iter().chain(document.caveats()) {
+        line(&mut out, &format!("note: {note}"));
+    }
 
     // No command removes steal time, which most virtual machines have.
     let advice = validity::rest(document).filter(|_| !validity::is_only_steal(document));
@@ -46,191 +55,88 @@ pub fn summary(run: &Run) -> String {
     out
 }
 
-/// The start of [`summary`]: latencies, throughput and the data check. A percentile with too few samples is shown as
-/// `-`.
-pub fn figures(run: &Run) -> String {
-    let mut out = String::new();
-    let document = &run.document;
-    table(&mut out, &run.latency);
-    one_replica(&mut out, document);
-    slowest_brokers(&mut out, document);
-    for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {
-        row(&mut out, name, figures, meaning);
-    }
-    for (_, name, figures, meaning) in document.consumer_groups.iter().flat_map(ConsumerGroups::rows) {
-        row(&mut out, name, figures, meaning);
-    }
-    faults(&mut out, document);
-    drain(&mut out, document);
-    throughput(&mut out, document);
-    if let Some(ratio) = document.compression_ratio {
-        line(&mut out, &format!("compression ratio {ratio:.2} (throughput counts uncompressed bytes)"));
-    }
-    if let Some(transactions) = &document.transactions {
-        line(&mut out, &format!("txn {}", transactions.sentence()));
-    }
-    if let Some(groups) = &document.consumer_groups {
-        line(&mut out, &format!("groups: {}", groups.sentence()));
-        groups.lag_sentence().iter().for_each(|lag| line(&mut out, &format!("lag: {lag}")));
-    }
-    if let Some(counts) = document.fetch_sessions {
-        let [incremental, full, resets] =
-            [counts.incremental_fetches, counts.full_fetches, counts.resets].map(units::grouped);
-        line(
-            &mut out,
-            &format!("fetch sessions: {incremental} incremental fetches · {full} full · {resets} reset"),
-        );
-    }
-    if let Some(stats) = &document.share_groups {
-        line(&mut out, &format!("queue: {}", share_sentence(stats)));
-    }
-    sent_bytes(&mut out, document);
-    disk(&mut out, document);
-    line(&mut out, &document.limited_by().to_string());
-    check(&mut out, document);
-    out
-}
-
 /// Appends a line with control characters replaced by spaces, so that text from another host cannot control the
 /// terminal.
-fn line(out: &mut String, text: &str) {
+pub(crate) fn line(out: &mut String, text: &str) {
     let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
 }
 
-/// Describes the cluster, unless it is the single local broker that the run's header has already described.
-fn brokers(out: &mut String, document: &RunReport) {
-    if document.remote.is_none() && document.brokers.len() < 2 {
-        return;
+/// Appends a row of the latency table. `name` is the row's name in `--slo`, as in `NAME_p99`. A percentile with too
+/// few samples is shown as `-`.
+pub(crate) fn row(out: &mut String, name: &str, figures: Percentiles, remark: &str) {
+    let mut text = format!("{name:NAME_WIDTH$}");
+    for us in figures.ladder().into_iter().chain([Some(figures.max)]) {
+        let cell = us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3).round() as u64));
+        let _ = write!(text, "{cell:>9}");
     }
-
-    line(out, &format!("cluster: {}", document.cluster_sentence()));
-    let brokers = document.brokers.iter().filter_map(ObservedBroker::sentence);
-    brokers.take(LISTED_MAX).for_each(|sentence| line(out, &sentence));
+    line(out, format!("{text}  {remark}").trim_end());
 }
 
-fn table(out: &mut String, latency: &LatencySet) {
-    let _ = write!(out, "{:10}", "");
-    for rung in STANDARD_PERCENTILES {
-        let _ = write!(out, "{:>9}", rung.label);
-    }
-    let _ = writeln!(out, "{:>9}  ms", "max");
-    let rows = [
-        ("response", &latency.produce_response, "planned→acked"),
-        ("service", &latency.produce_service, "sent→acked"),
-        ("end2end", &latency.end_to_end, "planned→read"),
-    ];
-    let fetch = ("fetch", &latency.fetch, "sent→received");
-    let measured = rows.iter().any(|(_, histogram, _)| histogram.is_some());
-    for (name, histogram, meaning) in rows.into_iter().chain((!measured).then_some(fetch)) {
-        let Some(histogram) = histogram else { continue };
-        let _ = write!(out, " {name:9}");
-        for rung in STANDARD_PERCENTILES {
-            let value = reportable_percentile_ns(histogram, rung)
-                .map_or_else(|| "-".to_string(), units::milliseconds);
-            let _ = write!(out, "{value:>9}");
+fn latencies(out: &mut String, document: &RunReport) {
+    let headings: String = STANDARD_PERCENTILES.iter().map(|rung| format!("{:>9}", rung.label)).collect();
+    line(out, &format!("{:NAME_WIDTH$}{headings}{:>9}", "latency, ms", "max"));
+
+    let produce = document.produce.response_us;
+    // Fetch latency includes the long-poll wait, so it is of interest only if nothing is produced.
+    let fetch = document.fetch_us.filter(|_| produce.is_none());
+    for (name, figures) in [("produce", produce), ("end_to_end", document.end_to_end_us), ("fetch", fetch)] {
+        if let Some(figures) = figures {
+            row(out, name, figures, "");
         }
-        let max = if histogram.is_empty() { "-".to_string() } else { units::milliseconds(histogram.max()) };
-        let _ = writeln!(out, "{max:>9}  {meaning}");
-    }
-}
-
-/// Appends the latency row of the single-replica baseline.
-fn one_replica(out: &mut String, document: &RunReport) {
-    let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
-    let Some(figures) = both.and_then(|both| both.without.response_us) else { return };
-    row(out, "1 replica", figures, "planned→acked without replication");
-}
-
-fn slowest_brokers(out: &mut String, document: &RunReport) {
-    if document.per_broker.len() < 2 {
-        return;
-    }
-    let mut brokers: Vec<_> =
-        document.per_broker.iter().filter_map(|b| Some((b, b.produce.response_us?))).collect();
-    brokers.sort_by(|(_, a), (_, b)| b.mean.total_cmp(&a.mean));
-    for (broker, response) in brokers.into_iter().take(LISTED_MAX) {
-        let rate = units::significant(broker.throughput.mb_per_s);
-        row(out, &format!("broker {}", broker.id), response, &format!("{rate} MB/s"));
-    }
-}
-
-fn faults(out: &mut String, document: &RunReport) {
-    let Some(faults) = &document.faults else { return };
-    for (name, period) in faults.periods() {
-        let rate = units::grouped(period.records_per_s.round() as u64);
-        match period.response_us {
-            Some(figures) => row(out, &name, figures, &format!("{} · {rate}/s", period.span())),
-            None => line(out, &format!("{name:9} no records acknowledged in {}", period.span())),
-        }
-    }
-    for (number, command) in (1..).zip(&faults.commands) {
-        line(
-            out,
-            &format!("command {number} `{}` {} · {}", command.command, command.status(), command.recovery()),
-        );
     }
 }
 
 fn drain(out: &mut String, document: &RunReport) {
-    let Some((drain, rates)) = document.drain.zip(document.catch_up) else { return };
+    let Some(drain) = document.drain else { return };
 
     for (period, figures) in drain.periods() {
         let Some(figures) = figures else { continue };
-        row(out, period, figures, &format!("response {period} the drain"));
+        row(out, &format!("{period}_drain"), figures, "");
     }
-
-    let advice = if drain.time_s.is_none() && !document.partial { "; raise --duration" } else { "" };
-    line(out, &format!("{}{advice}", drain.sentence(&rates)));
-}
-
-fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {
-    let cells = figures.ladder().into_iter().chain([Some(figures.max)]);
-    let cell =
-        |us: Option<f64>| us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3) as u64));
-    let cells: String = cells.map(|us| format!("{:>9}", cell(us))).collect();
-    let _ = writeln!(out, " {name:9}{cells}  {meaning}");
+    if drain.time_s.is_none() && !document.partial {
+        line(out, "note: raise --duration to let the drain finish");
+    }
 }
 
 fn throughput(out: &mut String, document: &RunReport) {
-    let durability = format!(" · {}", document.durability.displayed());
-    let directions = [
-        ("in", Some(document.throughput), durability.as_str()),
-        ("out", document.throughput_read, ""),
-        ("catch-up", document.catch_up.filter(|_| document.drain.is_none()), ""),
-    ];
+    let catch_up = document.catch_up.filter(|_| document.drain.is_none());
+    let directions =
+        [("in", Some(document.throughput)), ("out", document.throughput_read), ("catch-up", catch_up)];
+    let rates: Vec<String> = directions
+        .into_iter()
+        .filter_map(|(name, rates)| Some(format!("{} MB/s {name}", units::significant(rates?.mb_per_s))))
+        .collect();
+    let compressed = if document.compression_ratio.is_some() { " (uncompressed)" } else { "" };
 
-    for (name, rates, suffix) in directions {
-        let Some(rates) = rates else { continue };
-        let records = units::grouped(rates.records_per_s.round() as u64);
-        let (mb, seconds) = (units::significant(rates.mb_per_s), rates.wall_s);
-        line(out, &format!("{name:3} {mb} MB/s · {records} records/s over {seconds:.1} s{suffix}"));
-    }
+    let seconds = document.throughput.wall_s;
+    let durability = document.durability.displayed();
+    line(out, &format!("throughput {}{compressed} over {seconds:.1} s · {durability}", rates.join(", ")));
 }
 
-/// Appends how the brokers sent their bytes, unless they copied all of them.
-fn sent_bytes(out: &mut String, document: &RunReport) {
-    let sent = document.sent_bytes();
-    if sent.sendmsg_zc > 0 || sent.spliced > 0 {
-        line(out, &format!("broker sends: {}", sent.sentence()));
+/// Appends what explains the figures: the cluster, the bottleneck and the cause of the highest latency.
+fn causes(out: &mut String, document: &RunReport) {
+    // The run's header has already described local brokers.
+    if document.remote.is_some() {
+        line(out, &format!("cluster: {}", document.cluster_sentence()));
     }
-}
+    if let Some(bottleneck) = bottleneck(document) {
+        line(out, &bottleneck);
+    }
+    if document.question() == Question::Fault {
+        return;
+    }
 
-fn disk(out: &mut String, document: &RunReport) {
-    let Some(disk) = &document.disk else { return };
-    let rate = |bytes| units::significant(per_s(bytes, disk.window_s) / 1e6);
-    let times = disk
-        .write_amplification
-        .map_or_else(String::new, |times| format!(" · write amplification {}", units::significant(times)));
-    let flush =
-        disk.total.flush_us.map_or_else(String::new, |us| format!(", {} µs each", units::significant(us)));
-    let _ = writeln!(
-        out,
-        " disk {} MB/s written, {} read · {} flushes/s{flush} · queue depth {}{times}",
-        rate(disk.total.written_bytes),
-        rate(disk.total.read_bytes),
-        units::significant(per_s(disk.total.flushes, disk.window_s)),
-        units::significant(disk.total.queue_depth),
-    );
+    let leader_change = document.failover.as_ref().map(cluster::failover);
+    for sentence in cluster::replication(document).into_iter().chain(leader_change) {
+        line(out, &sentence);
+    }
+
+    let worst = document.attribution.as_ref().and_then(|attribution| attribution.intervals.first());
+    if let Some(worst) = worst.filter(|worst| worst.cause != LatencyCause::Unexplained) {
+        let broker = worst.broker.map(|id| format!(" on broker {id}")).unwrap_or_default();
+        let peak = format!("{} at {}", worst.peak.response(), worst.peak.period());
+        line(out, &format!("slowest request: {peak}, from {}{broker}", worst.cause.name()));
+    }
 }
 
 /// Explains in parentheses why more records were read than sent. Empty if there is nothing to explain.
@@ -295,7 +201,7 @@ fn verdict(out: &mut String, document: &RunReport) {
     let interference = match (validity::noise_sentence(document), others) {
         (Some(noise), _) => format!(": {noise}"),
         (None, Some(others)) => {
-            format!(" · DISTURBED: other processes used {} of the CPU time", units::percent(others))
+            format!(" · other processes used {} of the CPU time", units::percent(others))
         }
         (None, None) => String::new(),
     };

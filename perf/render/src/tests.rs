@@ -55,7 +55,7 @@ fn a_search_is_green_only_if_it_exits_with_0() {
 #[test]
 fn the_summary_names_the_limit_of_a_saturated_broker() {
     let run = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 }.run(1_000.0);
-    assert!(summary::figures(&run).contains("limited by broker CPU: the broker used 95"));
+    assert!(summary::summary(&run).contains("limited by broker CPU: the broker used 95"));
 }
 
 #[test]

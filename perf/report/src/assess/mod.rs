@@ -6,6 +6,7 @@
 //! | [`facts`] | The typed facts for [`judge`](crate::judge) |
 //! | [`judgement`], [`badges`] | The run's problems, exit code and status labels |
 //! | [`limited_by`], `saturation`, `slowest_leader`, `throttling` | The part that limited the run |
+//! | [`question`] | What the user wanted to learn from the run |
 //! | `drain_source` | Where a drained backlog was read from |
 //! | [`suggestion`], `shard_advice` | The commands and settings to try next |
 
@@ -14,6 +15,7 @@ mod drain_source;
 pub mod facts;
 pub mod judgement;
 pub mod limited_by;
+pub mod question;
 mod saturation;
 mod shard_advice;
 mod slowest_leader;

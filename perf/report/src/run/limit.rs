@@ -42,13 +42,24 @@ impl fmt::Display for LimitingPart {
             Self::ClientWindow => "client window",
             Self::Generator => "generator",
             Self::Consumers => "consumers",
-            Self::Nothing => "nothing",
+            Self::Nothing => "none",
             Self::Unknown => "unknown",
         })
     }
 }
 
-/// What limited a run. It is displayed as `limited by PART: EVIDENCE`.
+impl LimitingPart {
+    /// Returns a phrase such as `limited by disk` or `no bottleneck`.
+    pub fn phrase(self) -> String {
+        match self {
+            Self::Nothing => "no bottleneck".to_string(),
+            Self::Unknown => "bottleneck unknown".to_string(),
+            part => format!("limited by {part}"),
+        }
+    }
+}
+
+/// What limited a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitedBy {
     /// The limiting part.
@@ -59,6 +70,6 @@ pub struct LimitedBy {
 
 impl fmt::Display for LimitedBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "limited by {}: {}", self.part, self.evidence)
+        write!(f, "{}: {}", self.part.phrase(), self.evidence)
     }
 }

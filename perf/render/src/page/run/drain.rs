@@ -1,26 +1,13 @@
-//! Renders the result and the charts with which the page of a backlog drain opens.
+//! Renders the charts with which the page of a backlog drain opens.
 
 use maud::{Markup, html};
 use report::latency::figures::Rates;
 use report::run::data::{Interval, SamplesOf};
 use report::traffic::drain::BacklogDrain;
 use report::traffic::events::{EventKind, TimelineEvent};
-use text::units;
 
 use crate::page::chart::broker_events::Marks;
 use crate::page::chart::timeline::{self, TimeSeries};
-
-/// States the drain's rate and the producers' latency in plain text, without a full stop.
-pub(crate) fn result(drain: &BacklogDrain, rates: &Rates) -> String {
-    let latencies = drain.periods().into_iter().filter_map(|(period, figures)| {
-        Some(format!("{} {period}", units::latency((figures?.p99? * 1e3).round() as u64)))
-    });
-
-    match latencies.reduce(|before, during| format!("{before} and {during}")) {
-        Some(latencies) => format!("{}. Produce p99 was {latencies} the drain", drain.sentence(rates)),
-        None => drain.sentence(rates),
-    }
-}
 
 /// Draws the drain rate above the produce latency, on the same time axis.
 pub(crate) fn charts(drain: &BacklogDrain, rates: &Rates, intervals: &[Interval]) -> Markup {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use maud::{Markup, Render, html};
 use report::assess::badges::Severity;
 use report::assess::validity::{self, InvalidRunAdvice};
-use report::judge::{LoadShape, Reason};
 use report::latency::figures::{Percentiles, Rates};
 use report::run::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use report::traffic::drain::BacklogDrain;
@@ -13,8 +12,8 @@ use report::traffic::send_delay::SendDelay;
 use report::{RunReport, identity};
 use text::{calendar, units};
 
-use super::drain;
 use super::facts::{self, shortened, term};
+use crate::answer::{answer, bottleneck, capitalized};
 use crate::page::common::html::{figure, join};
 use crate::page::common::shell;
 use crate::summary::repeated_reads_note;
@@ -28,8 +27,8 @@ const REASON_SHOWN_MAX: usize = 500;
 /// Caveats beyond this many words are folded, so that the page shows at most 600.
 const CAVEAT_WORDS_MAX: usize = 220;
 
-/// Renders the part of the page that is not folded.
-pub(crate) fn header(document: &RunReport, chart: &Markup) -> Markup {
+/// Renders the part of the page that is not folded. `tables` are the figures behind the answer, if it has its own.
+pub(crate) fn header(document: &RunReport, chart: &Markup, tables: &Markup) -> Markup {
     let badges = document.badges();
     let class = badges.iter().map(|(severity, _)| *severity).fold(Severity::Good, Ord::max).class();
     let badges = badges.iter().map(|(severity, label)| html! { span.badge.(severity.class()) { (label) } });
@@ -43,6 +42,7 @@ pub(crate) fn header(document: &RunReport, chart: &Markup) -> Markup {
     html! {
         (first_screen)
         div.why.(class) { (caveat_list(&caveats(document))) }
+        (tables)
         dl.tiles {
             @if let Some((drain, rates)) = document.drain.zip(document.catch_up) {
                 (drain_tiles(&drain, &rates, &document.throughput))
@@ -54,36 +54,12 @@ pub(crate) fn header(document: &RunReport, chart: &Markup) -> Markup {
     }
 }
 
-/// States a run's throughput, latency and limit in plain text, without a full stop.
+/// States a run's answer and its bottleneck in plain text, without a full stop.
 pub(crate) fn result(document: &RunReport) -> String {
-    if let Some((drain, rates)) = document.drain.zip(document.catch_up) {
-        return drain::result(&drain, &rates);
+    match bottleneck(document) {
+        Some(bottleneck) => format!("{}. {}", answer(document), capitalized(&bottleneck)),
+        None => answer(document),
     }
-
-    let (verb, rates, operation, figures) = match &document.throughput_read {
-        Some(read) if document.throughput.records == 0 && read.records > 0 => {
-            ("read", read, "fetch", &document.fetch_us)
-        }
-        _ => ("produced", &document.throughput, "produce", &document.produce.response_us),
-    };
-    let tail = figures.as_ref().filter(|_| !measures_throughput(document)).map(|figures| {
-        let (name, us) = figures.p99.map_or(("maximum", figures.max), |us| ("p99", us));
-        format!(" with a {operation} {name} of {}", latency(us))
-    });
-
-    format!(
-        "{} MB/s ({} records/s) {verb}{}, {}",
-        units::significant(rates.mb_per_s),
-        units::grouped(rates.records_per_s.round() as u64),
-        tail.unwrap_or_default(),
-        document.limited_by(),
-    )
-}
-
-/// Returns whether the run is a closed loop whose latency reflects only its own queue of requests.
-pub(crate) fn measures_throughput(document: &RunReport) -> bool {
-    let facts = document.facts();
-    facts.load == LoadShape::ClosedLoop && facts.has(Reason::OwnRate)
 }
 
 fn origin(document: &RunReport) -> Markup {
@@ -112,9 +88,7 @@ fn caveats(document: &RunReport) -> Vec<Markup> {
         items.push(labelled("Noisy", noise));
     } else {
         let reasons = validity::labelled_reasons(document).take(REASONS_SHOWN_MAX);
-        items.extend(
-            reasons.map(|(label, reason)| labelled(&(label[..1].to_uppercase() + &label[1..]), reason)),
-        );
+        items.extend(reasons.map(|(label, reason)| labelled(&capitalized(label), reason)));
     }
     items.extend(document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| html! { "SLO " (text(&line)) }));
 
@@ -128,7 +102,7 @@ fn caveats(document: &RunReport) -> Vec<Markup> {
         });
     }
     if noise.is_none() && validity.others_share.is_some_and(|others| others >= OTHERS_SHARE_MAX) {
-        items.push(labelled("Disturbed", "other processes competed for the CPUs"));
+        items.push(labelled("Note", "other processes competed for the CPUs"));
     }
     items.extend(document.caveats().iter().map(|caveat| labelled("Note", caveat)));
     items

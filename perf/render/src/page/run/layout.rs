@@ -2,6 +2,7 @@
 
 use load::interval::coarsened;
 use maud::{Markup, Render, html};
+use report::assess::question::Question;
 use report::broker::stages::BrokerEvent;
 use report::latency::figures::Percentiles;
 use report::run::data::{Interval, LatencySet, SamplesOf};
@@ -74,6 +75,9 @@ const FETCH: [Operation; 1] = [Operation {
 /// Renders a section, or nothing if the report lacks its data.
 type Section = fn(&RunReport) -> Markup;
 
+/// The sections that are not folded, because only a user who asked for their figures has them.
+const OPEN_SECTIONS: [Section; 1] = [faults::faults];
+
 const CLIENT_SECTIONS: [Section; 5] = [
     transactions::transactions,
     groups::consumer_groups,
@@ -127,13 +131,10 @@ pub(crate) fn page(run: &Run, banner: &Banner) -> String {
         html! { figure { (percentile_curve(&series)) } }
     };
 
-    // Where a rate is the result, its chart takes the place of the percentile curve, which moves to its table.
-    let (chart, folded_chart) = match document.drain.zip(document.catch_up) {
-        Some((drain, rates)) if rates.wall_s > 0.0 => (drain::charts(&drain, &rates, &intervals), chart),
-        _ if header::measures_throughput(document) && intervals.len() > 1 => {
-            (framed(timeline::throughput(&intervals, &[])), chart)
-        }
-        _ => (chart, Markup::default()),
+    // The percentile curve moves to its table if another chart answers the question.
+    let (chart, folded_chart) = match chart_over_time(document, &intervals) {
+        Some(over_time) => (over_time, chart),
+        None => (chart, Markup::default()),
     };
 
     let history = [timelines(&intervals, document), heat(&intervals, document), worst_intervals(document)];
@@ -145,14 +146,13 @@ pub(crate) fn page(run: &Run, banner: &Banner) -> String {
         &title,
         &[
             banner.render(),
-            header::header(document, &chart),
+            header::header(document, &chart, &concat(OPEN_SECTIONS.map(|section| section(document)))),
             shell::folded(
                 "How this load differs from the captured traffic",
                 &listing::approximations(&document.workload_approximations),
             ),
             header::validity_details(document),
             shell::folded("Throughput and latency over time", &concat(history)),
-            fold("Injected faults", &[faults::faults]),
             shell::folded("Percentiles and distribution", &concat(latencies)),
             fold("Latency by broker and partition", &[breakdown::brokers, breakdown::partitions]),
             fold("Clients", &CLIENT_SECTIONS),
@@ -163,6 +163,26 @@ pub(crate) fn page(run: &Run, banner: &Banner) -> String {
             facts::footer(document),
         ],
     )
+}
+
+/// Draws the timeline that answers the run's question, if one does.
+fn chart_over_time(document: &RunReport, intervals: &[Interval]) -> Option<Markup> {
+    let chart = match document.question() {
+        Question::Drain => {
+            let rates = document.catch_up.filter(|rates| rates.wall_s > 0.0)?;
+            drain::charts(&document.drain?, &rates, intervals)
+        }
+        Question::Latency => return None,
+        _ if intervals.len() < 2 => return None,
+        Question::Throughput => framed(timeline::throughput(intervals, &[])),
+        Question::Fault => {
+            let Operation { class, name, samples, .. } = *over_time(document).next()?;
+            let range = timeline::latency_range(intervals, &[samples]);
+            let marks = Marks { background: &[], events: &document.events };
+            framed(timeline::latency(intervals, class, name, range, samples, marks))
+        }
+    };
+    Some(chart).filter(|chart| !chart.0.is_empty())
 }
 
 /// Renders the page of a run that has no results yet.
