@@ -8,7 +8,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | `aborted` | Filters out the records of aborted transactions |
-//! | `bench_usage` | The help of `ringlog bench`, and advice for mistaken options |
+//! | `bench_help`, `bench_usage` | The help of the benchmark commands, and advice for mistaken options |
 //! | `escape`, `format` | Delimiters and record templates |
 //! | `logging` | The filter and format of the process's own log |
 //! | `log_queue` | The thread that writes a broker's log |
@@ -17,6 +17,7 @@
 
 mod aborted;
 pub mod bench;
+mod bench_help;
 mod bench_usage;
 pub mod consume;
 pub mod doctor;
