@@ -15,6 +15,18 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Workload file keys that have no corresponding flag.
 const FILE_ONLY: [&str; 3] = ["name", "about", "broker-config"];
 
+/// The built-in workloads that are listed without `--all`: one for each common question.
+const COMMON: [&str; 8] = [
+    "typical",
+    "tail-20k",
+    "durable-16p",
+    "durable-1000p",
+    "depth1",
+    "fan-out",
+    "catch-up-drain",
+    "omb-100p",
+];
+
 /// Minimum Jaro-Winkler similarity (0 to 1) for suggesting a name.
 const ALIKE: f64 = 0.75;
 
@@ -54,7 +66,7 @@ pub(super) fn unknown(path: &Path) -> UsageError {
     let meant = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     UsageError::new(format!(
         "cannot read workload {name}: no such file or built-in workload{meant} (`ringlog bench \
-         workloads` lists them)"
+         workloads --all` lists them)"
     ))
 }
 
@@ -64,6 +76,9 @@ pub struct WorkloadsArgs {
     /// Print this workload's file so that you can edit it: `ringlog bench workloads NAME > mine.toml`
     #[arg(value_name = "NAME")]
     pub name: Option<PathBuf>,
+    /// Also list the specialized workloads
+    #[arg(long, conflicts_with = "name")]
+    pub all: bool,
 }
 
 /// Lists the built-in workloads, or prints one of them.
@@ -76,10 +91,26 @@ pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
         print!("{text}");
         return Ok(());
     }
-    for (name, text) in builtin::workloads() {
-        println!("{name:16}  {}", parse(text)?.about.unwrap_or_default());
-    }
+
+    print!("{}", listing(args.all)?);
     Ok(())
+}
+
+/// Describes the [`COMMON`] workloads, followed by the others if `all` is set.
+fn listing(all: bool) -> anyhow::Result<String> {
+    let mut workloads: Vec<_> = builtin::workloads().collect();
+    workloads
+        .sort_by_key(|(name, _)| COMMON.iter().position(|common| common == name).unwrap_or(COMMON.len()));
+    let (shown, others) = workloads.split_at(if all { workloads.len() } else { COMMON.len() });
+
+    let mut out = String::new();
+    for (name, text) in shown {
+        out += &format!("{name:16}  {}\n", parse(text)?.about.unwrap_or_default());
+    }
+    if !others.is_empty() {
+        out += &format!("\n--all lists {} more.\n", others.len());
+    }
+    Ok(out)
 }
 
 /// Reads the workload of a benchmark, adapts it to the target and prints a note for each deviation from the file.
@@ -263,6 +294,16 @@ mod tests {
         assert!(refused("zzzz = 1").contains("--help"));
         assert!(refused("rate = 1\nmb-rate = 1").contains("rate and mb-rate"));
         assert!(refused("partitions = 'many'").contains("partitions"));
+    }
+
+    #[test]
+    fn the_list_has_the_common_workloads_unless_all_are_asked_for() {
+        let names = |all| -> Vec<String> {
+            let text = listing(all).unwrap();
+            text.lines().filter_map(|line| Some(line.split_once("  ")?.0.to_string())).collect()
+        };
+        assert_eq!(names(false), COMMON);
+        assert_eq!(names(true).len(), builtin::workloads().count());
     }
 
     #[test]

@@ -51,7 +51,7 @@ fn built_in_workload_runs_by_name_in_an_empty_directory() {
 #[test]
 fn the_built_in_workloads_are_listed_printed_and_suggested() {
     let place = directory();
-    let list = text(&ringlog(&place, &["bench", "workloads"]).stdout);
+    let list = text(&ringlog(&place, &["bench", "workloads", "--all"]).stdout);
     assert!(list.lines().count() >= 30 && list.contains("durable-16p "), "{list}");
     let one = ringlog(&place, &["bench", "workloads", "tail-20k"]).stdout;
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../perf/workloads/tail-20k.toml");
