@@ -1,7 +1,8 @@
 //! Formats the results of a sweep for the terminal.
 
 use report::curve::{
-    CurveDocument, CurveKind, CurvePoint, LimitingFactor, PointLatency, RateStatus, is_futile, rate_text,
+    CurveDocument, CurveKind, CurvePoint, LimitingFactor, PointLatency, RateStatus, bracket, is_futile,
+    rate_text,
 };
 use report::latency::quantile::P50;
 use text::units;
@@ -29,18 +30,22 @@ pub(super) fn line(document: &CurveDocument, point: &CurvePoint) -> String {
     format!("{line}{mark}  {}{tally}", point.verdict())
 }
 
-/// Formats all points in order of rate, followed by the result.
+/// Formats the result, followed by the rates that decide a search, or by all rates of a curve.
 pub(super) fn summary(document: &CurveDocument) -> String {
-    let mut lines: Vec<String> = document.by_rate().iter().map(|(_, point)| line(document, point)).collect();
-    lines.extend(
-        document
-            .max_records_per_s
-            .map(|max| format!(" maximum {} records/s in a closed loop", rate_text(max))),
-    );
-    lines.push(format!(" {}", document.sustainable.sentence));
+    let mut lines = vec![format!(" {}.", document.sustainable.sentence)];
+
+    let (best, next) = bracket(&document.points);
+    let points: Vec<&CurvePoint> = match document.kind {
+        CurveKind::Search => best.into_iter().chain(next).collect(),
+        CurveKind::Curve => document.by_rate().into_iter().map(|(_, point)| point).collect(),
+    };
+    lines.extend(points.into_iter().map(|point| line(document, point)));
+
     if document.status() == RateStatus::Passed {
-        let range = document.sustainable.range.text();
-        lines.push(format!(" capacity in records/s: {range} ({})", document.deciding_trials()));
+        lines.push(format!(" capacity {} records/s", document.sustainable.range.text()));
+    }
+    if let Some(max) = document.max_records_per_s {
+        lines.push(format!(" maximum {} records/s in a closed loop", rate_text(max)));
     }
     lines.extend(document.notes().iter().map(|note| format!("note    {note}")));
     lines.extend(advice(document));
@@ -74,7 +79,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disturbed_sweep_advises_repeating_it_without_the_interference() {
+    fn a_search_leads_with_its_result_and_lists_only_the_deciding_rates() {
+        let point = |step: u32| CurvePoint {
+            records_per_s: f64::from(step) * 1e3,
+            held: step <= 7,
+            stopped_by: (step > 7).then_some(LimitingFactor::Slo),
+            ..CurvePoint::default()
+        };
+        let mut document = CurveDocument::new(&sample::run(7).document, None);
+        document.kind = CurveKind::Search;
+        document.points = (1..=12).map(point).collect();
+        document.conclude();
+
+        let text = summary(&document);
+        assert!(text.starts_with(" 7,000 records/s") && text.lines().count() <= 8, "{text}");
+        assert!(text.contains("7,000/s") && text.contains("8,000/s"), "{text}");
+    }
+
+    #[test]
+    fn noisy_sweep_advises_repeating_it_without_the_interference() {
         let text = |kind, factor| {
             let points = vec![CurvePoint { stopped_by: Some(factor), ..CurvePoint::default() }; 2];
             summary(&CurveDocument { kind, points, ..CurveDocument::new(&sample::run(7).document, None) })

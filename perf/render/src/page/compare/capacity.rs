@@ -27,7 +27,7 @@ use crate::page::run::facts;
 /// The bytes of the page's size limit that are reserved for the summary and notes, with up to 64 systems.
 const RESERVED_BYTES: usize = 4_000_000;
 const MARKERS: &str = "◉ highest sustainable rate \u{2002} ●\u{a0}passed \u{2002} ✕\u{a0}failed \u{2002} \
-    ○\u{a0}not\u{a0}assessed";
+    ○\u{a0}not\u{a0}assessed \u{2002} │\u{a0}range\u{a0}of\u{a0}trials";
 
 /// One system's search or curve.
 struct RateSeries<'a> {
@@ -68,7 +68,7 @@ impl<'a> RateSeries<'a> {
                 x: point.records_per_s,
                 label: format!("{} records/s", rate_text(point.records_per_s)),
                 value: value(point)?,
-                range: None,
+                range: point.spread(&value),
                 status: point.status(),
                 note: Some(point.status().word()),
                 link: Some(address(here, &self.dir.join(&point.run).join("index.html"))),
@@ -138,8 +138,15 @@ fn parts<'a>(
     command: &'a str,
     budget: &mut ByteBudget,
 ) -> ComparisonPage<'a> {
-    let main = CurveDocument::main_percentile(&series.iter().map(|one| one.sweep).collect::<Vec<_>>());
-    let load = series.iter().find_map(|one| one.deciding.as_ref()).map(shell::load_line);
+    let (asked, main) = question(&series.iter().map(|one| one.sweep).collect::<Vec<_>>());
+    let (other, other_title) = match asked {
+        PointLatency::Response => (PointLatency::EndToEnd, "End-to-end latency"),
+        PointLatency::EndToEnd => (PointLatency::Response, "Produce latency"),
+    };
+    let load = series.iter().find_map(|one| one.deciding.as_ref()).map(|run| {
+        let seconds = units::significant_trimmed(run.duration_s);
+        format!("The rate varies, in trials of {seconds} s. Deciding run: {}", shell::load_line(run))
+    });
     let approximated = distinct(series.iter().flat_map(|one| one.sweep.workload_approximations.clone()));
 
     let delivered = |point: &CurvePoint| {
@@ -166,20 +173,44 @@ fn parts<'a>(
             [a, b] => format!("Capacity of {} and {}", elided(a.name, 28), elided(b.name, 28)),
             _ => format!("Capacity of {} systems", series.len()),
         },
-        load: load.map_or_else(|| common_load(&[]), |load| format!("The rate varies. Deciding run: {load}")),
+        load: load.unwrap_or_else(|| common_load(&[])),
         result: result(series),
-        chart: latency(series, PointLatency::Response, main, here, budget),
+        chart: latency(series, asked, main, here, budget),
         table: html! { (summary(series, main)) (approximations(&approximated)) },
         badge: None,
         caveats: Vec::new(),
         details: vec![
             ("Tested rates", budget.spend(|| concat(series.iter().enumerate().map(rates)))),
-            ("End-to-end latency", latency(series, PointLatency::EndToEnd, main, here, budget)),
+            (other_title, latency(series, other, main, here, budget)),
             ("Throughput and broker CPU", budget.spend(efficiency)),
         ],
         method: rate_table::TERMS.to_vec(),
         command,
     }
+}
+
+/// Returns the latency that the page leads with: the one whose limit is tightest at the deciding rate.
+fn question(sweeps: &[&CurveDocument]) -> (PointLatency, Percentile) {
+    let mut tightest = None;
+    for sweep in sweeps {
+        let (best, next) = curve::bracket(&sweep.points);
+        let Some(deciding) = next.or(best) else { continue };
+
+        for (latency, percentile, limit_us) in sweep.latency_limits() {
+            let Some(us) = deciding.latency_us(latency, percentile) else { continue };
+            let share = us / limit_us;
+            if tightest.is_none_or(|(highest, _)| share > highest) {
+                tightest = Some((share, (latency, percentile)));
+            }
+        }
+    }
+    if let Some((_, limited)) = tightest {
+        return limited;
+    }
+
+    let first_limit = sweeps.iter().flat_map(|sweep| sweep.latency_limits()).next();
+    let latency = first_limit.map_or(PointLatency::Response, |(latency, ..)| latency);
+    (latency, CurveDocument::main_percentile(sweeps))
 }
 
 fn result(series: &[RateSeries<'_>]) -> String {
@@ -293,7 +324,12 @@ fn latency(
             .collect()
     };
     if let [only] = series {
-        let lines = percentiles.iter().enumerate().map(|(index, percentile)| {
+        // Higher percentiles would cross the limit at rates that pass.
+        let limited = only.sweep.latency_limits().into_iter().filter(|limit| limit.0 == latency);
+        let highest = limited.map(|(_, percentile, _)| percentile).max();
+        let shown =
+            percentiles.iter().filter(|percentile| highest.is_none_or(|highest| **percentile <= highest));
+        let lines = shown.enumerate().map(|(index, percentile)| {
             only.line(index, &percentile.to_string(), here, |point| point.latency_us(latency, *percentile))
         });
         return chart(&format!("{word} latency"), "us", lines.collect(), limits(None));
