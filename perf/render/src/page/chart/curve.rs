@@ -4,6 +4,7 @@
 
 use hdrhistogram::Histogram;
 use maud::{Markup, html};
+use report::compare::stats;
 use report::latency::quantile::{SAMPLES_BEYOND_MIN, STANDARD_PERCENTILES, has_enough_samples, value_ns};
 use text::units;
 
@@ -20,8 +21,6 @@ const NINES_MAX: f64 = 9.0;
 const STEPS_PER_NINE: u32 = 48;
 /// Points per decade for the thin lines of individual runs.
 const RUN_STEPS_PER_NINE: u32 = 12;
-/// Maximum number of individual runs to draw per series. The shaded band covers all runs.
-const RUNS_DRAWN_MAX: usize = 20;
 
 /// One curve of a percentile chart.
 #[derive(Debug, Clone)]
@@ -31,9 +30,6 @@ pub(crate) struct Series<'a> {
     /// The label at the end of the line.
     pub(crate) name: &'a str,
     pub(crate) histogram: &'a Histogram<u64>,
-    /// The runs that were merged into this series, each drawn as a thin line within a shaded band. Empty for a single
-    /// run.
-    pub(crate) runs: Vec<&'a Histogram<u64>>,
 }
 
 /// Draws the curves. The markup is empty if there are no samples.
@@ -52,7 +48,7 @@ pub(crate) fn percentile_curve(series: &[Series<'_>]) -> Markup {
     let largest = series.iter().map(|series| series.histogram.max()).max().unwrap_or(1);
     let axes = PercentileAxes::new(HEIGHT, (samples_max as f64).log10(), (smallest as f64, largest as f64));
 
-    let mut shapes: Vec<_> = series.iter().map(|series| band(series, axes)).collect();
+    let mut shapes = Vec::new();
     let mut labels = Vec::new();
     for series in series.iter().filter(|series| !series.histogram.is_empty()) {
         let (curve, (_, y)) = draw(series, axes, true);
@@ -147,42 +143,37 @@ fn nines_label(nines: u32) -> String {
     }
 }
 
-/// Draws a line for each run, and shades the area between the fastest and the slowest. Stops at the highest
-/// percentile for which every run has enough samples.
-pub(crate) fn band(series: &Series<'_>, axes: PercentileAxes) -> Markup {
-    let PercentileAxes { across, upward, .. } = axes;
-    let Some(fewest) = series.runs.iter().map(|run| run.len()).filter(|samples| *samples > 0).min() else {
-        return Markup::default();
+/// Draws the median of `runs` at each percentile, and a thin line for each of the first `drawn` runs. Returns the
+/// coordinates of the median's end too. Unlike the curve of all samples, the median is not bent by one stalled run.
+pub(crate) fn draw_runs(
+    class: &str,
+    runs: &[&Histogram<u64>],
+    drawn: usize,
+    axes: PercentileAxes,
+) -> (Markup, (f64, f64)) {
+    let PercentileAxes { across, upward, band, .. } = axes;
+    let line = |runs: &[&Histogram<u64>]| -> Vec<(f64, f64)> {
+        let fewest = runs.iter().map(|run| run.len()).min().unwrap_or(1);
+        let steps = ((fewest as f64).log10().min(NINES_MAX) * f64::from(RUN_STEPS_PER_NINE)) as u32;
+        let point = |step: u32| {
+            let nines = f64::from(step) / f64::from(RUN_STEPS_PER_NINE);
+            let values = runs.iter().map(|run| value_ns(run, 1.0 - 10_f64.powf(-nines)) as f64);
+            Some((across.at(nines), upward.at(stats::median(values)?)))
+        };
+        (0..=steps).filter_map(point).collect()
     };
-    let runs: Vec<_> = series.runs.iter().filter(|run| !run.is_empty()).collect();
-    let carried = (fewest as f64 / SAMPLES_BEYOND_MIN as f64).max(1.0).log10();
-    let steps = (carried * f64::from(RUN_STEPS_PER_NINE)) as u32;
-    let lines: Vec<Vec<(f64, f64)>> = runs
-        .iter()
-        .map(|run| {
-            (0..=steps)
-                .map(|step| {
-                    let nines = f64::from(step) / f64::from(RUN_STEPS_PER_NINE);
-                    let value = value_ns(run, 1.0 - 10_f64.powf(-nines)) as f64;
-                    (across.at(nines), upward.at(value))
-                })
-                .collect()
-        })
-        .collect();
-    let edge = |pick: fn(f64, f64) -> f64| -> Vec<(f64, f64)> {
-        (0..=steps as usize)
-            .map(|step| (lines[0][step].0, lines.iter().map(|line| line[step].1).reduce(pick).unwrap_or(0.0)))
-            .collect()
-    };
-    let outline: Vec<(f64, f64)> =
-        edge(f64::min).into_iter().chain(edge(f64::max).into_iter().rev()).collect();
 
-    html! {
-        (frame::area(series.class, &outline))
-        @for line in lines.iter().take(RUNS_DRAWN_MAX) {
-            (frame::line(&format!("{} single", series.class), &without_flat_middles(line)))
+    // The last power of ten has fewer than ten samples beyond it.
+    let median = line(runs);
+    let carried = median.len().saturating_sub(RUN_STEPS_PER_NINE as usize);
+    let curves = html! {
+        @for run in runs.iter().take(drawn) {
+            (frame::line(&format!("{class} single"), &without_flat_middles(&line(&[*run]))))
         }
-    }
+        (frame::line(class, &median[..carried]))
+        (frame::line(&format!("{class} uncarried"), &median[carried.saturating_sub(1)..]))
+    };
+    (curves, median.last().copied().unwrap_or((LEFT, band.bottom)))
 }
 
 /// Returns a curve and the coordinates of its end. Unless `detailed` is set, the curve has fewer points and no markers.
@@ -246,8 +237,7 @@ mod tests {
         for i in 0..samples {
             histogram.record(100_000 + i * 1_000).expect("in range");
         }
-        percentile_curve(&[Series { class: "s1", name: "response", histogram: &histogram, runs: Vec::new() }])
-            .0
+        percentile_curve(&[Series { class: "s1", name: "response", histogram: &histogram }]).0
     }
 
     #[test]
@@ -258,14 +248,17 @@ mod tests {
     }
 
     #[test]
-    fn each_run_is_drawn_as_a_thin_line_within_a_band() {
-        let mut histogram = latency_histogram();
-        histogram.record_n(100_000, 2_000).expect("in range");
-        let empty = latency_histogram();
-        let runs = vec![&histogram, &histogram, &empty];
-        let drawn = percentile_curve(&[Series { class: "s1", name: "ours", histogram: &histogram, runs }]).0;
-        assert_eq!(drawn.matches("s1 single").count(), 2, "an empty run has no line");
-        assert_eq!(drawn.matches("class=\"area s1\"").count(), 1);
+    fn one_stalled_run_has_its_own_line_but_does_not_move_the_median() {
+        let [usual, stalled] = [100_000, 900_000_000].map(|ns| {
+            let mut histogram = latency_histogram();
+            histogram.record_n(ns, 2_000).expect("in range");
+            histogram
+        });
+        let axes = PercentileAxes::new(HEIGHT, 4.0, (1e5, 1e9));
+
+        let (drawn, end) = draw_runs("s1", &[&usual, &stalled, &usual], 3, axes);
+        assert_eq!(drawn.0.matches("s1 single").count(), 3);
+        assert_eq!(end, draw_runs("s1", &[&usual], 1, axes).1);
     }
 
     #[test]

@@ -14,8 +14,9 @@ use crate::page::common::table::{TableCell, cell};
 /// The number of colour classes (`c0`…) and dash pattern classes (`d0`…) in the style sheet.
 pub(crate) const COLOURS: usize = 10;
 const DASHES: usize = 4;
-/// Individual runs and sample markers are drawn only in charts with at most this many curves, because they would
-/// otherwise hide the lines.
+/// The single runs in one chart. More would hide the medians.
+const RUN_LINES_MAX: usize = 120;
+/// Sample markers are drawn only in charts with at most this many curves, because they would otherwise hide the lines.
 const DETAILED_CURVES_MAX: usize = 5;
 /// The CSS class and height of each chart layout. Phones get a taller chart, because they scale it to a third of its
 /// size.
@@ -94,8 +95,8 @@ pub(crate) fn percentiles(
     operation: Operation,
     curves: &[(usize, &Distribution)],
 ) -> Markup {
-    let merged =
-        sources.iter().any(|source| source.facts.runs > Some(1)) && curves.len() <= DETAILED_CURVES_MAX;
+    let most_runs = curves.iter().filter_map(|(index, _)| sources[*index].facts.runs).max().unwrap_or(1);
+    let drawn = runs_drawn(curves);
 
     html! {
         figure.overlay {
@@ -106,10 +107,16 @@ pub(crate) fn percentiles(
             figcaption {
                 b { (operation.title()) "." }
                 " Lower is better. Select names to highlight them. A dotted tail has fewer than ten samples."
-                @if merged { " Thin lines are single runs." }
+                @if most_runs > 1 { " A thick line is the median of the runs, and thin lines are single runs." }
+                @if most_runs > drawn { " Each median has at most " (drawn) " of them drawn." }
             }
         }
     }
+}
+
+/// The number of runs that are drawn for each curve.
+fn runs_drawn(curves: &[(usize, &Distribution)]) -> usize {
+    (RUN_LINES_MAX / curves.len().max(1)).max(1)
 }
 
 /// Renders the names of the sources at `indexes`. Selecting a name highlights its lines in the enclosing section.
@@ -158,6 +165,9 @@ pub(crate) fn distributions(sources: &[Source], curves: &[(usize, &Distribution)
             (axes.chart(outlines))
             figcaption {
                 (CAPTION)
+                @if sources.iter().any(|source| source.facts.runs > Some(1)) {
+                    " Each outline merges the samples of all runs; the percentile chart shows each run."
+                }
                 @if histograms.len() < curves.len() { " Results that have only percentiles are omitted." }
             }
         }
@@ -171,9 +181,14 @@ pub(crate) fn short_label(index: usize, names: &[&str]) -> String {
 }
 
 fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)], height: f64) -> Markup {
+    let extent_of = |(index, distribution): &(usize, &Distribution)| {
+        let (nines, low, high) = extent(distribution);
+        // Each line has the samples of one run.
+        (nines - (sources[*index].facts.runs.unwrap_or(1) as f64).log10(), low, high)
+    };
     let (nines, low, high) = curves
         .iter()
-        .map(|(_, distribution)| extent(distribution))
+        .map(extent_of)
         .fold((0.0_f64, f64::MAX, 0.0_f64), |a, b| (a.0.max(b.0), a.1.min(b.1), a.2.max(b.2)));
     let axes = PercentileAxes::new(height, nines, (low, high));
 
@@ -182,14 +197,13 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
         let (svg, end) = match distribution {
             Distribution::Quantiles { points, .. } => curve::draw_quantiles("own", points, axes),
             Distribution::Samples(histogram) => {
-                let sets = sources[index].runs.iter().filter(|set| detailed && set.runs.len() > 1);
-                let runs = sets
-                    .flat_map(|set| &set.runs)
-                    .filter_map(|run| operation.samples(&run.latency))
-                    .collect();
-                let series = Series { class: "own", name: &source_id(index), histogram, runs };
-                let (line, end) = curve::draw(&series, axes, detailed);
-                (html! { (curve::band(&series, axes)) (line) }, end)
+                let runs = sources[index].runs.iter().flat_map(|set| &set.runs);
+                let runs: Vec<_> = runs.filter_map(|run| operation.samples(&run.latency)).collect();
+                if runs.len() > 1 {
+                    curve::draw_runs("own", &runs, runs_drawn(curves), axes)
+                } else {
+                    curve::draw(&Series { class: "own", name: &source_id(index), histogram }, axes, detailed)
+                }
             }
         };
         (index, svg, end)

@@ -196,7 +196,7 @@ pub(crate) fn starting(title: &str) -> String {
 fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> {
     let measured = operations(document).iter().filter(|operation| (operation.figures)(document).is_some());
     let series = measured.filter_map(|&Operation { class, name, samples, .. }| {
-        Some(Series { class, name, histogram: samples(latency)?, runs: Vec::new() })
+        Some(Series { class, name, histogram: samples(latency)? })
     });
     series.collect()
 }
