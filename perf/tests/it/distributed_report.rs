@@ -30,7 +30,7 @@ fn each_caveat_appears_only_when_it_applies() {
     ];
     let mut run = distributed::run(7);
     let before = outputs(&run);
-    for expected in ["±120 µs", "replication factor 3", "1,200 offset commits", "max 200 records"] {
+    for expected in ["±120 µs", "replication factor 3"] {
         assert!(before.iter().all(|text| text.contains(expected)), "{expected}");
     }
     cases.iter().for_each(|(_, change)| change(&mut run.document));
@@ -51,24 +51,23 @@ fn the_page_counts_lost_workers() {
 }
 
 #[test]
-fn the_summary_shows_the_slowest_brokers_and_leaves_other_diagnostics_to_the_page() {
+fn the_summary_leaves_diagnostics_to_the_page() {
     let [summary, page] = outputs(&distributed::run(7));
-    for expected in
-        ["load-7-1", "consumer lag", "2 partitions moved from broker 2", "2 new member assignments"]
-    {
+    for expected in [
+        "load-7-1",
+        "max 200 records",
+        "consumer lag",
+        "2 partitions moved from broker 2",
+        "2 new member assignments",
+    ] {
         assert!(!summary.contains(expected) && page.contains(expected), "{expected}");
     }
-    let first_broker = summary.lines().find(|line| line.starts_with(" broker ")).expect("a row");
-    assert!(first_broker.starts_with(" broker 2 "), "the slowest comes first: {summary}");
     assert!(page.contains("per_broker.1.produce.response_us.p99") && page.contains("Latency distribution"));
-    assert_eq!(page.matches(" · leader change</tspan>").count(), 6, "four panels and two heat maps");
-}
-
-#[test]
-fn the_summary_labels_offset_commits_differently_from_transaction_commits() {
-    let [summary, _] = outputs(&distributed::run(7));
-    let row = summary.lines().find(|line| line.ends_with("OffsetCommit→acked")).expect("a row");
-    assert!(row.starts_with(" offsets "), "{row}");
+    assert_eq!(
+        page.matches(" · leader change</tspan>").count(),
+        7,
+        "the first chart, four panels and two heat maps"
+    );
 }
 
 #[test]

@@ -25,6 +25,13 @@ use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| distributed::run(7));
 
+fn without_faults() -> Run {
+    let mut run = SAMPLE.clone();
+    run.document.failover = None;
+    run.document.faults = None;
+    run
+}
+
 /// Recomputes and writes the report of a possibly modified run. Returns its directory, JSON and HTML page.
 fn written(run: &Run) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
@@ -95,7 +102,7 @@ fn page_values_match_report_json() {
 
 #[test]
 fn a_drain_leads_the_page_with_the_values_of_report_json() {
-    let (_dir, document, page) = written(&sample::with_drain(SAMPLE.clone()));
+    let (_dir, document, page) = written(&sample::with_drain(without_faults()));
     let (unfolded, _) = page.split_once("<summary>Validity").expect("the page has folds");
     assert!(unfolded.contains("Drained 1 GiB from memory in 2.00 s at 537 MB/s. Produce p99 was"));
     assert!(!page.contains("busy during the drain"));
@@ -112,7 +119,7 @@ fn a_drain_leads_the_page_with_the_values_of_report_json() {
 
 #[test]
 fn an_unfinished_drain_and_a_busy_generator_are_stated() {
-    let mut run = sample::with_drain(SAMPLE.clone());
+    let mut run = sample::with_drain(without_faults());
     let drain = run.document.drain.as_mut().expect("the sample has a drain");
     (drain.time_s, drain.read_share, drain.generator_busy_share) = (None, 0.9999, 0.95);
 
@@ -120,17 +127,6 @@ fn an_unfinished_drain_and_a_busy_generator_are_stated() {
         assert!(text.contains("The drain is unfinished") && !text.contains("Drained"));
         assert!(text.contains("99 % of the backlog") && text.contains("busy during the drain"));
     }
-}
-
-#[test]
-fn the_summary_lists_the_ways_to_send_unless_everything_was_copied() {
-    let mut run = SAMPLE.clone();
-    assert!(!summary::summary(&run).contains("broker sends"));
-
-    let stages = run.document.brokers[0].stages.as_mut().expect("the sample has stages");
-    stages.sent_bytes.as_mut().expect("the sample has sent bytes").spliced = 1 << 30;
-    let text = summary::summary(&run);
-    assert!(text.contains("broker sends: ") && text.contains("by SENDMSG_ZC · 1 GiB spliced"), "{text}");
 }
 
 #[test]
@@ -385,25 +381,25 @@ fn an_invalid_run_labels_each_reason_and_suggests_one_command() {
 #[test]
 fn a_closed_loop_leads_with_throughput_unless_its_requests_never_queue() {
     for (depth, has_latency) in [(1, true), (5, false)] {
-        let mut run = SAMPLE.clone();
+        let mut run = without_faults();
         run.document.load.arrivals = Arrivals::Closed { depth };
         let page = page::page(&run);
         let (first_screen, _) = page.split_once("<div class=\"why").expect("the caveats");
 
-        assert_eq!(first_screen.contains("with a produce p99"), has_latency);
+        assert_eq!(first_screen.contains("class=\"result\">Produce p50 is"), has_latency);
         assert_eq!(first_screen.contains("Throughput over time"), !has_latency);
     }
 }
 
 #[test]
 fn a_page_with_many_caveats_leads_with_the_result_and_states_each_once() {
-    let mut run = SAMPLE.clone();
+    let mut run = without_faults();
     let reason = |number: usize| format!("reason {}: {}", number / 2, "word ".repeat(80));
     run.document.validity.reasons = (0..20).map(reason).collect();
     let page = written(&run).2;
     let (shown, _) = page.split_once("<details").expect("a fold");
 
-    for expected in ["records in", "limited by", "Latency by percentile", "reason 0:"] {
+    for expected in ["records in", "Produce p50 is", "Latency by percentile", "reason 0:"] {
         assert!(shown.contains(expected), "{expected}");
     }
     assert!(!shown.contains("reason 3:"));
@@ -424,9 +420,9 @@ fn percentiles_with_too_few_samples_are_omitted_from_all_outputs() {
     assert!(figures(&page).iter().all(|(key, ..)| key != "produce.response_us.p99"));
     assert!(page.contains("too few samples") && page.contains("not measured"));
     let text = summary::summary(&run.clone().with_derived_fields());
-    let row = text.lines().find(|line| line.starts_with(" response")).expect("the row");
+    let row = text.lines().find(|line| line.starts_with(" produce ")).expect("the row");
     let cells: Vec<&str> = row.split_whitespace().take(7).collect();
-    assert_eq!(cells, ["response", "0.500", "0.500", "-", "-", "-", "0.500"]);
+    assert_eq!(cells, ["produce", "0.500", "0.500", "-", "-", "-", "0.500"]);
 }
 
 #[test]

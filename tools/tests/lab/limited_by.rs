@@ -24,7 +24,8 @@ fn bench(dir: &Path, flags: &str) -> RunReport {
 
     let report: RunReport =
         serde_json::from_slice(&std::fs::read(dir.join("run/report.json")).unwrap()).unwrap();
-    assert_eq!(summary.matches(&report.limited_by.as_ref().unwrap().to_string()).count(), 1);
+    let limit = report.limited_by.as_ref().unwrap();
+    assert_eq!(summary.matches(&limit.to_string()).count(), usize::from(limit.part != LimitingPart::Nothing));
     report
 }
 
