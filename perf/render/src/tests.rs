@@ -2,7 +2,7 @@
 
 use report::compare::capacity::{CapacityDocument, SweepInput};
 use report::curve::LimitingFactor::{Consumers, Data, Generator, Host, Rate, Slo};
-use report::curve::{CurveDocument, CurveLimit, CurvePoint, assess};
+use report::curve::{CurveDocument, CurveKind, CurvePoint, assess};
 use report::sample::sweep::SampleSystem;
 
 use crate::{page, save, summary};
@@ -15,8 +15,8 @@ fn warnings_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
     run.document.monitoring_notes = vec!["no <ISR>".to_string()];
     run.document.workload_approximations = vec!["No <bursts>.".to_string()];
     run.document.broker.host_warnings = vec!["a: few <files>".to_string()];
-    let mut curve = CurveDocument::new(&run.document, None);
-    curve.points.push(assess(&run, "01", 500.0, None, false));
+    let mut curve = CurveDocument::new(&run.document);
+    curve.points.push(assess(&run, "01", 500.0, false));
     curve.conclude();
     let dir = tempfile::tempdir().unwrap();
     save::curve(dir.path(), &curve, &page::Banner::None).unwrap();
@@ -30,8 +30,7 @@ fn warnings_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
 
 #[test]
 fn a_search_is_green_only_if_it_exits_with_0() {
-    let report = SYSTEM.run(1.0).document;
-    let limit = CurveLimit { percentile: "p99".to_string(), label: "p99 ≤ 1 s".to_string(), us: 1e6 };
+    let report = SYSTEM.limited_run(500.0, "produce.response_us.p99", 1e3).document;
 
     for (factors, is_green) in [
         ([None, None], true),
@@ -41,10 +40,17 @@ fn a_search_is_green_only_if_it_exits_with_0() {
         ([Some(Host), Some(Generator)], false),
         ([None, Some(Data)], false),
     ] {
-        let mut document = CurveDocument::new(&report, Some(limit.clone()));
+        let mut document = CurveDocument { kind: CurveKind::Search, ..CurveDocument::new(&report) };
         for (records_per_s, stopped_by) in [100.0, 200.0].into_iter().zip(factors) {
             let held = stopped_by.is_none();
-            document.points.push(CurvePoint { records_per_s, stopped_by, held, ..CurvePoint::default() });
+            let slo = report.slo.clone();
+            document.points.push(CurvePoint {
+                records_per_s,
+                stopped_by,
+                held,
+                slo,
+                ..CurvePoint::default()
+            });
         }
         document.conclude();
 

@@ -14,7 +14,9 @@ use crate::broker::remote::RemoteCluster;
 use crate::broker::stages::{BrokerStages, NodeCores};
 use crate::broker::topic::TopicDurability;
 use crate::compare::stats::{BetterDirection, Comparison};
-use crate::curve::{CapacityRange, CurveDocument, CurvePoint, LimitingFactor, SearchResult, assess};
+use crate::curve::{
+    CapacityRange, CurveDocument, CurveLimit, CurvePoint, LimitingFactor, PointLatency, SearchResult, assess,
+};
 use crate::host::health::HostHealth;
 use crate::judge::{Figure, Limit, LimitVerdict, Noise};
 use crate::run::cause::{EarlyEnd, InvalidCause};
@@ -75,7 +77,7 @@ fn complete_run(report: &mut Value) {
     let added = json!({
         "workload_approximations": [], "partial_reasons": [], "per_broker": [], "slowest_partitions": [], "events": [],
         "generator": {}, "hosts": [], "monitoring_notes": [], "share_of_floor": [], "brokers": [],
-        "topic": TopicDurability::default(),
+        "topic": TopicDurability::default(), "labels": {},
     });
     add(report, "", added);
     add(report, "load", json!({ "rtt_ms": 0.0, "topics": 1 }));
@@ -111,6 +113,7 @@ fn complete_broker(document: &mut Value) {
 pub(crate) fn complete_curve(curve: &mut Value) {
     let added = json!({
         "workload_approximations": [], "sustainable": SearchResult::default(), "consumers_assessed": false,
+        "labels": {},
     });
     add(curve, "", added);
     for result in ["sustainable", "found"] {
@@ -311,7 +314,8 @@ pub(crate) fn reassess_curve(
     let reassessed = |point: &CurvePoint| {
         let refused = point.stopped_by == Some(LimitingFactor::Refused);
         match read_run(curve, point) {
-            Ok(run) => assess(&run, &point.run, point.records_per_s, curve.limit.as_ref(), refused),
+            Ok(_) if curve.limit.as_ref().is_some_and(|limit| missed_limit(point, limit)) => point.clone(),
+            Ok(run) => assess(&run, &point.run, point.records_per_s, refused),
             Err(_) if point.held => CurvePoint {
                 held: false,
                 stopped_by: Some(LimitingFactor::Incomplete),
@@ -325,6 +329,15 @@ pub(crate) fn reassess_curve(
     curve.upgrade_note = Some(
         "saved by a release that ignored consumers and --slo, so its rates were assessed again from their reports",
     );
+}
+
+/// Whether a rate did not meet the `--limit` of an earlier release, which its run does not record.
+fn missed_limit(point: &CurvePoint, limit: &CurveLimit) -> bool {
+    let percentile = limit.percentile.parse().ok();
+    let us = percentile.and_then(|percentile| point.latency_us(PointLatency::Response, percentile));
+    let is_cause = matches!(point.stopped_by, Some(LimitingFactor::Latency | LimitingFactor::Samples));
+
+    !point.held && (is_cause || us.is_none_or(|us| us > limit.us))
 }
 
 /// Copies the journal backlog to a rate of a sweep, because earlier releases recorded it only in the run.

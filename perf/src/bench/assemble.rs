@@ -85,6 +85,7 @@ pub(super) fn description(
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
         limited_by: None,
+        labels: args.labels.iter().cloned().collect(),
         workload_approximations: resolved_load.approximations.clone(),
         attribution: None,
         floors: None,

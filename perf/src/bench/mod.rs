@@ -27,11 +27,10 @@
 //! | `measurement` | Runs one load, observes it and writes interim reports |
 //! | `assemble` | Builds final, interim and merged reports |
 //! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
-//! | `first_run` | The exit code of `ringlog` without arguments |
 //! | `outcome`, `tail` | Converts measurements into report sections |
 //! | `session` | Broker lifecycle and cleanup across one or more runs |
 //! | `slo` | Limits on report metrics (`--slo`) |
-//! | `sweep`, `limit` | `bench search` and `bench curve` |
+//! | `sweep` | `bench search` and `bench curve` |
 //! | `describe` | Run header, settings list and the command that repeats a run |
 //! | `run` | The steps of a single run |
 //! | `experiment` | Runs variants in interleaved repeats; `--vary` and the brokers' warm-up |
@@ -57,12 +56,11 @@ pub mod disk;
 pub mod distributed;
 pub(crate) mod experiment;
 mod faults;
-mod first_run;
 pub mod floors;
 mod in_flight;
 mod input_notes;
+mod label;
 mod launcher;
-pub mod limit;
 mod live_metrics;
 pub mod load_options;
 mod measurement;
@@ -104,7 +102,7 @@ use crate::versus::{self, VersusArgs};
 pub use experiment::Variation;
 pub use faults::ScheduledCommand;
 pub(crate) use launcher::PreparedBroker;
-pub use run::{run, run_default};
+pub use run::run;
 pub(crate) use run_floors::generator_ceiling;
 pub use side::BrokerSettingChecks;
 
@@ -129,7 +127,7 @@ pub struct Bench {
 pub enum BenchCommand {
     /// Measure the load generator's own limit against an in-memory null broker
     Null(Box<BenchArgs>),
-    /// Find the highest rate that meets a latency limit while consumers keep up
+    /// Find the highest rate that meets every --slo (by default p99.9 <= 10ms) while consumers keep up
     Search(Box<sweep::SearchArgs>),
     /// Measure latency at each of several rates
     Curve(Box<sweep::CurveArgs>),
@@ -165,6 +163,14 @@ impl Bench {
         let matches = Bench::augment_args(clap::Command::new("bench")).try_get_matches_from(line)?;
         Bench::from_arg_matches(&matches)
     }
+}
+
+/// Runs the default benchmark, as `ringlog` without arguments does, and returns its exit code.
+///
+/// # Errors
+/// As for [`run()`].
+pub fn run_default() -> anyhow::Result<u8> {
+    run(&Bench::parse(["bench"])?.args)
 }
 
 /// Runs a `ringlog bench` command and returns its exit code. `known` validates settings for this binary's broker.
@@ -264,6 +270,9 @@ pub struct BenchArgs {
     /// Report directory [default: ringlog-runs/DATE-ID, or perf/runs/DATE-ID in a checkout]
     #[arg(long, value_name = "DIR", help_heading = "Output")]
     pub out: Option<PathBuf>,
+    /// Store a label in the report; commit=ID names the run in `ringlog report trend`; may be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label::parse, help_heading = "Output")]
+    pub labels: Vec<(String, String)>,
     /// Print report.json instead of the table
     #[arg(long, help_heading = "Output")]
     pub json: bool,

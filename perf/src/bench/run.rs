@@ -14,7 +14,7 @@ use super::replication::SingleReplicaBaseline;
 use super::resolve::ResolvedLoad;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
-use super::{BenchArgs, experiment, faults, first_run, measurement, slo};
+use super::{BenchArgs, experiment, faults, measurement, slo};
 use crate::exit_code;
 
 /// Runs a benchmark and returns its exit code.
@@ -22,19 +22,6 @@ use crate::exit_code;
 /// # Errors
 /// The load could not start, or the report could not be written.
 pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
-    run_and_conclude(args, |_, code| code)
-}
-
-/// Runs `ringlog` without arguments: the default benchmark, except that CPU steal time is only a warning.
-///
-/// # Errors
-/// As for [`run`].
-pub fn run_default() -> anyhow::Result<u8> {
-    run_and_conclude(&super::Bench::parse(["bench"])?.args, first_run::exit_code)
-}
-
-/// Runs a benchmark. `conclude` turns the report and its exit code into the final exit code.
-fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> anyhow::Result<u8> {
     // 1. Resolve the options into a load.
     experiment::check_options_apply(args, &[args])?;
     let mut session = BenchSession::open(args)?;
@@ -56,7 +43,7 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
 
     // 4. Judge the run. The SLOs may refer to the floors and the baseline, which the saved report still lacks.
     run.document.slo = slo::judge(&load.slos, &run, &outcome);
-    let mut code = conclude(&run.document, exit_code(&run.document, &outcome));
+    let mut code = exit_code(&run.document, &outcome);
 
     // 5. Render the results.
     let out = session.out();

@@ -35,7 +35,8 @@ impl Slo {
     /// Parses a limit such as `< 3ms` on the metric `name`.
     fn new(name: &str, limit: &str) -> Result<Slo, String> {
         let (name, metric) = metric::resolve(name.trim()).map_err(|error| error.to_string())?;
-        let is_plain = metric.over.is_none() && !metric.path.contains('|');
+        let is_plain =
+            metric.over.is_none() && !metric.path.contains('|') && metric::scope(&metric.path).is_none();
         let key = if is_plain { metric.path.clone() } else { name };
 
         let text = limit.trim();
@@ -61,6 +62,12 @@ impl Slo {
     #[must_use]
     pub fn path(&self) -> &str {
         &self.metric.path
+    }
+
+    /// Returns the group or topic that the limit is about, such as `payments` for `payments.end_to_end_p99`.
+    #[must_use]
+    pub fn scope(&self) -> Option<&str> {
+        metric::scope(self.path())
     }
 
     fn value(&self, document: &Value, run: &Run, outcome: &Outcome) -> Option<f64> {

@@ -78,12 +78,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (dir, mut report) = (dir.path(), sample::run(7).document);
         save(&dir.join("search/01"), &serde_json::to_string(&report).unwrap());
-        render::save::curve(
-            &dir.join("search"),
-            &curve::CurveDocument::new(&report, None),
-            &page::Banner::None,
-        )
-        .unwrap();
+        render::save::curve(&dir.join("search"), &curve::CurveDocument::new(&report), &page::Banner::None)
+            .unwrap();
         report.partial = true;
         save(&dir.join("partial"), &serde_json::to_string(&report).unwrap());
         (report.partial, report.check.verdict) = (false, CheckVerdict::NotChecked);

@@ -107,11 +107,11 @@ fn every_command_judges_the_same_bad_runs() {
         ("not measured or", run(500.0, |report| report.slo = slo(None, false)), (99, 99, false, true)),
         ("was missed", late(slo(Some(9e3), false)), (6, 6, false, false)),
         ("upper bounds", late(slo(Some(1e3), true)), (0, 0, true, false)),
-        ("upper bounds", late(Vec::new()), (6, 0, true, false)),
+        ("upper bounds", late(Vec::new()), (0, 0, true, false)),
     ] {
         let judgement = run.document.judgement();
         let (compare_code, warnings) = compared(&run);
-        let passes = curve::assess(&run, "01", 500.0, None, false).held;
+        let passes = curve::assess(&run, "01", 500.0, false).held;
 
         assert_eq!(
             (judgement.exit_code, compare_code, passes, has_factor(&run.document)),
@@ -149,7 +149,7 @@ fn every_command_gives_generated_runs_the_same_verdict_on_an_slo() {
         });
 
         let code = run.document.judgement().exit_code;
-        let in_a_curve = match curve::assess(&run, "01", 500.0, None, false).status() {
+        let in_a_curve = match curve::assess(&run, "01", 500.0, false).status() {
             RateStatus::Passed => 0,
             RateStatus::NotAssessed => exit::INVALID,
             RateStatus::Failed => exit::SLO,

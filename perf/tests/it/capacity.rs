@@ -52,13 +52,13 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
     ];
     assert_shows(&html, &json!(search), &keys);
     assert!(html.contains("<title>p95 at 21,000 records/s") && html.contains("p95 limit 10.0 ms"));
-    assert_eq!(html.matches(">failed</span>p95 ≤ 10 ms was missed").count(), 2);
+    assert_eq!(html.matches(">failed</span>produce p95 &lt;= 10ms was missed").count(), 2);
 
     let document = compare(&inputs);
     let highest: Vec<_> =
         document.systems.iter().map(|system| system.sweep.sustainable.records_per_s).collect();
     assert_eq!(highest, [31_500.0, 40_000.0, 80_000.0]);
-    assert_eq!(document.warnings, ["the limits differ (A: p95 ≤ 10 ms | B, C: none)"], "rates may differ");
+    assert_eq!(document.warnings, ["the limits differ (A: produce p95 <= 10ms | B, C: none)"], "rates may differ");
     let html = page::capacity(&document, dir.path());
     assert_shows(
         &html,

@@ -157,7 +157,7 @@ class BrokerHosts(BrokerHostsCase):
     def test_search(self):
         # The added delay bounds the maximum rate, and makes the limit impossible to meet.
         slow = ("--rtt=50ms", "--depth=1", "--producers=2", "--batch-size=2KiB", "--unpinned")
-        self.finish(self.bench("search", *ALL_HOSTS, *slow, "--limit=p50=1ms", "--steps=1", "--repeats=1"), 99)
+        self.finish(self.bench("search", *ALL_HOSTS, *slow, "--slo=p50<1ms", "--steps=1", "--repeats=1"), 99)
         self.assert_measured("01")
         self.assert_only_the_cache_remains()
 

@@ -129,7 +129,7 @@ class Runs(HostsCase):
         (self.dir / "out").rename(self.dir / "curve")
         # The added delay bounds the maximum rate, and makes the --slo impossible to meet.
         slow = ("--rtt=50ms", "--depth=1", "--producers=2", "--batch-size=2KiB", "--duration=1s")
-        limits = ("--limit=p50=1h", "--slo=end_to_end_us.p50<1ms", "--steps=1")
+        limits = ("--slo=end_to_end_us.p50<1ms", "--steps=1")
         self.assertIn("out/index.html", self.finish(self.bench(*slow, *limits, command=("bench", "search")), 99))
         compare = self.start("ringlog", "report", "compare", "curve", "out", "--json", "--html=capacity.html")
         curve, search = json.loads(self.finish(compare, 0))["systems"]

@@ -146,6 +146,6 @@ fn a_search_says_that_a_quota_limited_its_maximum_rate() {
     run("quota set --default client-id producer_byte_rate=200000");
 
     let output =
-        run("bench search --duration 1s --warmup 0s --limit p50=5s --steps 1 --repeats 1 --batch-size 4KiB");
+        run("bench search --duration 1s --warmup 0s --slo p50<5s --steps 1 --repeats 1 --batch-size 4KiB");
     assert!(output.contains("a client quota limited the maximum rate"), "{output}");
 }

@@ -78,7 +78,7 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
     // On a machine that is busy with other tests, every rate may violate the latency limit (exit code 99), or the
     // generator or steal time may leave it open (6).
     let (output, curve, points) =
-        run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3", "--repeats", "1"]);
+        run(&["search", "--slo", "p50<1s", "--tolerance", "30%", "--steps", "3", "--repeats", "1"]);
     let has_passed = points.iter().any(|point| point["held"] == true);
     let is_open =
         points.iter().any(|point| point["stopped_by"] == "generator" || point["stopped_by"] == "host");
@@ -90,6 +90,7 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
     assert!(output.status.code().is_some_and(|code| codes.contains(&code)), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("search/index.html\n"), "{output:?}");
     assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
+    assert_eq!(points[0]["slo"].as_array().map(Vec::len), Some(1), "the default limit does not apply");
     assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");
     assert!(curve["found"]["sentence"].as_str().is_some_and(|text| !text.is_empty()), "{curve}");
 

@@ -6,6 +6,7 @@ use text::{exit, units};
 
 use super::validity;
 use crate::RunReport;
+use crate::compare::metric;
 use crate::curve::{ConsumerProgress, rate_text};
 use crate::judge::LimitVerdict;
 use crate::run::cause::{EarlyEnd, InvalidCause};
@@ -136,10 +137,8 @@ fn exit_code(report: &RunReport) -> u8 {
         (Some(EarlyEnd::Interrupted), _) => exit::INTERRUPTED,
         (Some(EarlyEnd::Error), _) => exit::FAILED,
         (Some(EarlyEnd::Incomplete), _) => exit::INVALID,
-        // Limits that hold at both bounds are met despite the noise.
-        (None, LimitVerdict::Met) if report.slo.is_empty() || !report.is_noisy() => {
-            report.verdict.exit_code()
-        }
+        // Noise matters only if it leaves a limit undecided.
+        (None, LimitVerdict::Met) if !report.is_noisy() => report.verdict.exit_code(),
         (None, verdict) => verdict.exit_code(),
     }
 }
@@ -154,8 +153,20 @@ fn data_errors(report: &RunReport) -> Option<String> {
     })
 }
 
+impl SloResult {
+    /// The limit with its metric's display name, such as `produce p99 < 3ms`. `--slo` accepts this text.
+    pub fn text(&self) -> String {
+        let label = metric::lookup(&self.key).map_or_else(|| self.key.clone(), |(_, spec)| spec.label);
+        format!("{label} {}", self.limit)
+    }
+
+    /// The measured value with its unit.
+    pub fn value_text(&self) -> Option<String> {
+        let unit = metric::lookup(&self.key).map(|(_, spec)| spec.unit).unwrap_or_default();
+        Some(units::with_unit(self.value?, &unit).trim_end().to_string())
+    }
+}
+
 fn violation(slo: &SloResult) -> Option<String> {
-    let unit = if slo.key.contains("_us.") && !slo.key.ends_with(".count") { "us" } else { "" };
-    let value = units::with_unit(slo.value?, unit);
-    Some(format!("{} {} was missed with {}", slo.key, slo.limit, value.trim_end()))
+    Some(format!("{} was missed with {}", slo.text(), slo.value_text()?))
 }

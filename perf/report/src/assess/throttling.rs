@@ -59,7 +59,7 @@ mod tests {
             assert_eq!(report.judgement().has(RunProblem::Throttled), is_limit);
             assert_eq!(report.throttling_note().is_some(), produce_share + fetch_share > 0.0);
 
-            let point = assess(&run, "01", 1_000.0, None, false);
+            let point = assess(&run, "01", 1_000.0, false);
             assert_eq!(point.throttling.is_some(), is_limit);
             assert_eq!(point.verdict().contains("quota"), is_limit);
 

@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn the_common_rate_passed_on_every_system_that_sustains_any() {
-        let empty = CurveDocument::new(&sample::run(7).document, None);
+        let empty = CurveDocument::new(&sample::run(7).document);
         let sweep = |rates: [f64; 3], capacity: f64| {
             let point = |records_per_s| CurvePoint {
                 records_per_s,

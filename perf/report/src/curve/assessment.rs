@@ -1,29 +1,26 @@
 //! Decides whether a run's rate is sustainable: producers reach it, replicas and consumers keep up and
 //! every limit holds.
 
-use load::histogram_math;
 use text::units;
 
 use super::consumers::ConsumerProgress;
-use super::document::{CurveLimit, limited_percentiles};
+use super::document::limited_percentiles;
 use super::point::{CurvePoint, LimitingFactor};
 use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::broker::replicas::ReplicaHealth;
 use crate::judge::{Figure, Limit, LimitVerdict, Measurement, Noise, Reason, RunFacts};
-use crate::latency::percentile::Percentile;
-use crate::run::data::RATE_TOLERANCE;
-use crate::run::data::{Interval, SloResult, latency_histogram};
+use crate::run::data::{RATE_TOLERANCE, SloResult};
 
 /// Why a rate does not pass, with the measured values as text.
 type Objection = (LimitingFactor, String);
 
 /// Assesses the run in subdirectory `name` and returns its point on the curve. `refused` says whether requests were
 /// rejected or received no response.
-pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, refused: bool) -> CurvePoint {
+pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint {
     let report = &run.document;
     let consumers = ConsumerProgress::of(report);
-    let (stopped_by, reason) = objection(run, consumers, limit, refused).unzip();
+    let (stopped_by, reason) = objection(run, consumers, refused).unzip();
     let (cpu_seconds, gb) = (report.broker_cpu_seconds(), report.throughput.bytes as f64 / 1e9);
     let mut point = CurvePoint {
         records_per_s: planned,
@@ -51,16 +48,11 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         requests: report.produce.service_us.map(|service| service.count),
         ..CurvePoint::default()
     };
-    point.add_percentiles(&limited_percentiles(limit, &report.slo), &run.latency);
+    point.add_percentiles(&limited_percentiles(&report.slo), &run.latency);
     point
 }
 
-fn objection(
-    run: &Run,
-    consumers: Option<ConsumerProgress>,
-    limit: Option<&CurveLimit>,
-    refused: bool,
-) -> Option<Objection> {
+fn objection(run: &Run, consumers: Option<ConsumerProgress>, refused: bool) -> Option<Objection> {
     use LimitingFactor::{Consumers, Data, Incomplete, Rate, Refused, Replicas, Samples, Slo};
     let judgement = run.document.judgement();
     let found = |problem, factor| judgement.evidence(problem).map(|text| (factor, text.to_string()));
@@ -76,7 +68,6 @@ fn objection(
     let slow = [
         found(RunProblem::MissedRate, Rate),
         found(RunProblem::ConsumersBehind, Consumers),
-        limit.and_then(|limit| exceeded(run, limit)),
         found(RunProblem::SloViolated, Slo),
         found(RunProblem::SloNotAssessed, Samples),
     ];
@@ -84,18 +75,13 @@ fn objection(
 
     // A disturbance or an exceeded rate can only make results worse, so a rate that passes despite them is sustainable.
     certain
-        .or_else(|| slow.map(|slow| attributed(run, consumers, limit, slow)))
+        .or_else(|| slow.map(|slow| attributed(run, consumers, slow)))
         .or_else(|| found(RunProblem::Invalid, Incomplete))
 }
 
 /// Attributes an objection to the load generator or to steal time, if the bounds that they leave can explain it.
-fn attributed(
-    run: &Run,
-    consumers: Option<ConsumerProgress>,
-    limit: Option<&CurveLimit>,
-    (factor, text): Objection,
-) -> Objection {
-    use LimitingFactor::{Consumers, Generator, Host, Latency, Rate, Slo};
+fn attributed(run: &Run, consumers: Option<ConsumerProgress>, (factor, text): Objection) -> Objection {
+    use LimitingFactor::{Consumers, Generator, Host, Rate, Slo};
     let (report, mut facts) = (&run.document, run.document.facts());
 
     let kept_up = |share| {
@@ -110,7 +96,7 @@ fn attributed(
                 consumers.map(|consumers| kept_up(consumers.records_per_s / report.throughput.records_per_s)),
             )
         }
-        Latency | Slo => latency_and_slos(run, limit),
+        Slo => measured_slos(run),
         _ => return (factor, text),
     };
     let is_explained = |facts: &RunFacts| {
@@ -133,13 +119,9 @@ fn attributed(
     }
 }
 
-/// The latency limit of a search and the measured SLOs, each with its measurement.
-fn latency_and_slos(run: &Run, limit: Option<&CurveLimit>) -> Vec<(Limit, Measurement)> {
+/// The measured SLOs, each with its measurement.
+fn measured_slos(run: &Run) -> Vec<(Limit, Measurement)> {
     let measure = |path: &str, value| run.document.measurement(path, Some(value), 1.0, Some(&run.latency));
-    let of_search = limit.and_then(|limit| {
-        let us = limit.percentile.parse::<Percentile>().ok()?.us(run.latency.produce_response.as_ref()?)?;
-        Some((Limit::AtMost(limit.us), measure(&format!("produce.response_us.{}", limit.percentile), us)))
-    });
     let of_slo =
         |slo: &SloResult| Some((Limit::parse(&slo.key, &slo.limit).ok()?, measure(&slo.key, slo.value?)));
 
@@ -149,29 +131,5 @@ fn latency_and_slos(run: &Run, limit: Option<&CurveLimit>) -> Vec<(Limit, Measur
         .slo
         .iter()
         .filter(|slo| slo.open != Some(true) || run.document.validity.stalled_share().is_some());
-    of_search.into_iter().chain(certain.filter_map(of_slo)).collect()
-}
-
-/// Checks the latency limit over the whole run and over each half. Checking the halves catches latency that grows
-/// steadily.
-fn exceeded(run: &Run, limit: &CurveLimit) -> Option<Objection> {
-    let (first, second) = run.intervals.split_at(run.intervals.len() / 2);
-    let parts = [(&run.intervals[..], ""), (first, " in the first half"), (second, " in the second half")];
-    parts.into_iter().find_map(|(intervals, part)| {
-        let percentile = limit.percentile.parse().ok();
-        let Some(us) = percentile.and_then(|percentile| response_us(intervals, percentile)) else {
-            let text = format!("too few samples{part} for {}; raise --duration", limit.label);
-            return Some((LimitingFactor::Samples, text));
-        };
-        let text = format!("{} was missed with {}{part}", limit.label, units::with_unit(us, "us"));
-        (us > limit.us).then_some((LimitingFactor::Latency, text))
-    })
-}
-
-fn response_us(intervals: &[Interval], percentile: Percentile) -> Option<f64> {
-    let mut sum = latency_histogram();
-    for histogram in intervals.iter().filter_map(|interval| interval.latency.produce_response.as_ref()) {
-        histogram_math::add(&mut sum, histogram).ok()?;
-    }
-    percentile.us(&sum)
+    certain.filter_map(of_slo).collect()
 }

@@ -1,5 +1,7 @@
 //! The contents of `curve.json`, and the results that are derived from its tested rates.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use text::quantity::DurationArg;
 use text::{exit, units};
@@ -47,6 +49,10 @@ pub struct CurveDocument {
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
+    /// The values of `--label`, by name.
+    pub labels: BTreeMap<String, String>,
+    /// The planned duration of each trial's measurement.
+    pub trial_s: Option<f64>,
     /// How a captured workload differs from its source.
     pub workload_approximations: Vec<String>,
     /// Start time, in milliseconds since the Unix epoch.
@@ -64,7 +70,7 @@ pub struct CurveDocument {
     pub max_records_per_s: Option<f64>,
     /// Whether a client quota limited that maximum, and with it the rates that were tested.
     pub max_throttled: Option<bool>,
-    /// The latency limit, for a search.
+    /// The `--limit` of a search that an earlier release saved. Each point has the results of `--slo`.
     pub limit: Option<CurveLimit>,
     /// For a search, a copy of `sustainable`.
     pub found: Option<SearchResult>,
@@ -83,7 +89,7 @@ pub struct CurveDocument {
     pub points: Vec<CurvePoint>,
 }
 
-/// A latency limit.
+/// A limit on the produce response time, as earlier releases saved it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CurveLimit {
     /// The percentile's key, such as `p999`.
@@ -112,14 +118,16 @@ pub struct SearchResult {
 }
 
 impl CurveDocument {
-    /// A sweep without points, on the system and with the workload of `run`.
-    pub fn new(run: &RunReport, limit: Option<CurveLimit>) -> Self {
+    /// A curve without points, on the system and with the workload of `run`.
+    pub fn new(run: &RunReport) -> Self {
         Self {
             schema_version: CURVE_SCHEMA_VERSION,
-            kind: if limit.is_some() { CurveKind::Search } else { CurveKind::Curve },
+            kind: CurveKind::Curve,
             run_id: run.run_id.clone(),
             tool_version: run.tool_version.clone(),
             workload: run.workload.clone(),
+            labels: run.labels.clone(),
+            trial_s: Some(run.duration_s),
             workload_approximations: run.workload_approximations.clone(),
             started_unix_ms: run.started_unix_ms,
             command_line: run.command_line.clone(),
@@ -128,7 +136,7 @@ impl CurveDocument {
             machine: run.machine.clone(),
             max_records_per_s: None,
             max_throttled: None,
-            limit,
+            limit: None,
             found: None,
             sustainable: SearchResult::default(),
             consumers_assessed: true,
@@ -305,9 +313,9 @@ impl CurveDocument {
         self.points.iter().map(|point| &point.slo[..]).find(|slos| !slos.is_empty()).unwrap_or_default()
     }
 
-    /// `--limit` and every `--slo`, as printed.
+    /// Every limit, as printed.
     pub fn limits(&self) -> Vec<String> {
-        let slos = self.slos().iter().map(|slo| format!("{} {}", slo.key, slo.limit));
+        let slos = self.slos().iter().map(SloResult::text);
         self.limit.iter().map(|limit| limit.label.clone()).chain(slos).collect()
     }
 
@@ -350,8 +358,8 @@ fn latency_limits(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<(PointL
 }
 
 /// The latency percentiles that these limits name.
-pub(super) fn limited_percentiles(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<Percentile> {
-    latency_limits(limit, slos).into_iter().map(|(_, percentile, _)| percentile).collect()
+pub(super) fn limited_percentiles(slos: &[SloResult]) -> Vec<Percentile> {
+    latency_limits(None, slos).into_iter().map(|(_, percentile, _)| percentile).collect()
 }
 
 /// The highest rate that passed, and the next higher rate that was tested.

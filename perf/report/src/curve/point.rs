@@ -220,7 +220,7 @@ impl RateStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitingFactor {
-    /// `--limit` was exceeded over the whole measurement or in one of its halves.
+    /// The `--limit` of an earlier release was exceeded.
     Latency,
     /// The acknowledged rate missed the planned rate.
     Rate,

@@ -1,11 +1,8 @@
 //! Tests which rates count as sustainable, and the resulting verdict of a sweep.
 
-use text::quantity::DurationArg;
-
-use super::LimitingFactor::{Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Samples, Slo};
+use super::LimitingFactor::{Consumers, Data, Generator, Host, Incomplete, Rate, Samples, Slo};
 use super::*;
 use crate::RunReport;
-use crate::latency::percentile::Percentile;
 use crate::run::cause::InvalidCause;
 use crate::run::data::{CheckVerdict, Origin, Setting, SloResult};
 use crate::sample::sweep::SampleSystem;
@@ -15,13 +12,7 @@ const SYSTEM: SampleSystem = SampleSystem { produce_max: 2_000.0, consume_max: 1
 fn factor(rate: f64, change: impl FnOnce(&mut RunReport)) -> Option<LimitingFactor> {
     let mut run = SYSTEM.run(rate);
     change(&mut run.document);
-    assess(&run, "01", rate, None, false).stopped_by
-}
-
-fn limit(text: &str) -> CurveLimit {
-    let (percentile, time) = text.split_once('=').unwrap();
-    let us = time.parse::<DurationArg>().unwrap().0.as_secs_f64() * 1e6;
-    CurveLimit { percentile: percentile.parse::<Percentile>().unwrap().key(), label: text.to_string(), us }
+    assess(&run, "01", rate, false).stopped_by
 }
 
 fn missed_slo(value: Option<f64>) -> SloResult {
@@ -38,8 +29,8 @@ fn a_rate_fails_if_replicas_fall_behind() {
 fn the_result_names_an_isr_drop_that_recovered() {
     let mut run = SYSTEM.run(500.0);
     run.document.replicas.as_mut().unwrap().under_replicated_max = 2;
-    let mut curve = CurveDocument::new(&run.document, None);
-    curve.points.push(assess(&run, "01", 500.0, None, false));
+    let mut curve = CurveDocument::new(&run.document);
+    curve.points.push(assess(&run, "01", 500.0, false));
     assert!(curve.points[0].held && curve.notes().concat().contains("the ISR recovered"));
 }
 
@@ -49,8 +40,8 @@ fn a_rate_that_depends_on_a_growing_journal_backlog_says_how_long_it_can_last() 
     for (start_bytes, grows) in [(0, true), (1 << 30, false)] {
         let backlog = run.document.broker.backlog.as_mut().unwrap();
         (backlog.start_bytes, backlog.end_bytes, backlog.limit_in_s) = (start_bytes, 1 << 30, Some(600));
-        let mut curve = CurveDocument::new(&run.document, None);
-        curve.points.push(assess(&run, "01", 500.0, None, false));
+        let mut curve = CurveDocument::new(&run.document);
+        curve.points.push(assess(&run, "01", 500.0, false));
         curve.conclude();
         assert!(curve.points[0].held);
         for text in [
@@ -104,10 +95,10 @@ fn consumers_that_stop_late_in_the_run_did_not_keep_up() {
 
 #[test]
 fn a_few_late_sends_do_not_explain_a_high_median_latency() {
-    let mut run = SYSTEM.run(500.0);
-    for (late_share, expected) in [(0.02, Latency), (0.6, Generator)] {
+    let mut run = SYSTEM.limited_run(500.0, "produce.response_us.p50", 0.1);
+    for (late_share, expected) in [(0.02, Slo), (0.6, Generator)] {
         run.document.validity.late_share = late_share;
-        assert_eq!(assess(&run, "01", 500.0, Some(&limit("p50=100us")), false).stopped_by, Some(expected));
+        assert_eq!(assess(&run, "01", 500.0, false).stopped_by, Some(expected));
     }
 }
 
@@ -138,10 +129,11 @@ fn share_consumers_cannot_sustain_a_rate_above_their_processing_capacity() {
 fn a_rate_passes_only_if_every_limit_is_measured_and_met() {
     assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None)]), Some(Samples));
     assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None), missed_slo(Some(2e3))]), Some(Slo));
-    let run = SYSTEM.run(500.0);
-    let found = ["p95=1s", "p95=1ms", "p99.99=1s"]
-        .map(|text| assess(&run, "01", 500.0, Some(&limit(text)), false).stopped_by);
-    assert_eq!(found, [None, Some(Latency), Some(Samples)]);
+    let found = [("p95", 1e3), ("p95", 1.0), ("p9999", 1e3)].map(|(percentile, limit_ms)| {
+        let run = SYSTEM.limited_run(500.0, &format!("produce.response_us.{percentile}"), limit_ms);
+        assess(&run, "01", 500.0, false).stopped_by
+    });
+    assert_eq!(found, [None, Some(Slo), Some(Samples)]);
 }
 
 #[test]
@@ -173,7 +165,7 @@ fn steal_time_is_blamed_only_if_it_is_large_enough_to_explain_the_failure() {
         let (key, limit) = ("end_to_end_us.p99".into(), "< 100ms".into());
         run.document.slo =
             vec![SloResult { key, limit, value: Some(slow_ms as f64 * 1e3), held: false, open: None }];
-        assert_eq!(assess(&run, "01", 500.0, None, false).stopped_by, Some(expected));
+        assert_eq!(assess(&run, "01", 500.0, false).stopped_by, Some(expected));
     }
 }
 
@@ -208,7 +200,7 @@ fn partial_invalid_and_corrupt_runs_never_pass() {
 
 #[test]
 fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
-    let report = SYSTEM.run(1.0).document;
+    let report = SYSTEM.limited_run(500.0, "produce.response_us.p99", 1e3).document;
     for (factors, rate, code, words) in [
         ([None, None], 200.0, 0, "no higher rate was tested"),
         ([None, Some(Consumers)], 100.0, 0, "200 records/s failed: a growing consumer backlog"),
@@ -217,12 +209,13 @@ fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
         ([Some(Host), Some(Generator)], 0.0, 6, "ended early"),
         ([None, Some(Data)], 100.0, 5, "a data check failed"),
     ] {
-        let mut document = CurveDocument::new(&report, Some(limit("p99=1s")));
+        let mut document = CurveDocument { kind: CurveKind::Search, ..CurveDocument::new(&report) };
         for (records_per_s, stopped_by) in [100.0, 200.0].into_iter().zip(factors) {
             document.points.push(CurvePoint {
                 records_per_s,
                 stopped_by,
                 held: stopped_by.is_none(),
+                slo: report.slo.clone(),
                 ..CurvePoint::default()
             });
         }
@@ -233,7 +226,7 @@ fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
             "{factors:?}"
         );
         assert!((document.notes().concat() + &document.sustainable.sentence).contains(words), "{words}");
-        document.limit = None;
+        document.points.iter_mut().for_each(|point| point.slo.clear());
         assert_eq!(
             document.exit_code(),
             if code == 5 { 5 } else { 0 },

@@ -151,7 +151,7 @@ impl IndexEntry {
             RateStatus::NotAssessed => ("warn", "NO VERDICT"),
         };
         let kind = if curve.kind == CurveKind::Search { ReportKind::Search } else { ReportKind::Curve };
-        let limit = curve.limit.as_ref().map(|limit| format!(" · {}", limit.label)).unwrap_or_default();
+        let limit = curve.limits().iter().map(|limit| format!(" · {limit}")).collect::<String>();
         IndexEntry {
             started_unix_ms: Some(curve.started_unix_ms),
             workload: identity::title(&curve.workload, &curve.broker),
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_curve_is_listed_with_the_rate_that_its_page_names() {
-        let mut curve = CurveDocument::new(&sample::run(7).document, None);
+        let mut curve = CurveDocument::new(&sample::run(7).document);
         curve.points.push(CurvePoint {
             records_per_s: 40.0,
             achieved_records_per_s: 38.0,

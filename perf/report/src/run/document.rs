@@ -4,6 +4,8 @@
 //! summary and the HTML page both take their values from [`RunReport`], so they cannot disagree. [`Run`](super::samples::Run)
 //! holds the underlying samples.
 
+use std::collections::BTreeMap;
+
 use load::check::DataCheckCounts;
 use load::group::ShareStats;
 use serde::{Deserialize, Serialize};
@@ -47,6 +49,8 @@ pub struct RunReport {
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
+    /// The values of `--label`, by name.
+    pub labels: BTreeMap<String, String>,
     /// The built-in workload that the run used; `None` for any other workload, or an edited copy.
     pub builtin_workload: Option<String>,
     /// How a captured workload differs from its source.

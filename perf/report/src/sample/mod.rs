@@ -202,6 +202,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
         limited_by: None,
+        labels: Default::default(),
         workload_approximations: Vec::new(),
         attribution: None,
         verdict: Verdict::Valid,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crate::compare::metric::LatencyMetric;
 use crate::latency::figures::Rates;
-use crate::run::data::{Arrivals, Counts, Interval, LatencySet, latency_histogram};
+use crate::run::data::{Arrivals, Counts, Interval, LatencySet, SloResult, latency_histogram};
 use crate::run::document::Validity;
 use crate::{Run, RunReport, sample};
 
@@ -22,6 +23,17 @@ pub struct SampleSystem {
 }
 
 impl SampleSystem {
+    /// A run at the planned `rate`, with an SLO of `limit_ms` on the percentile at `path`.
+    pub fn limited_run(self, rate: f64, path: &str, limit_ms: f64) -> Run {
+        let mut run = self.run(rate);
+        let value = LatencyMetric::parse(path).expect("a latency percentile").value(&run.latency);
+        let held = value.is_some_and(|us| us <= limit_ms * 1e3);
+
+        let limit = format!("<= {limit_ms}ms");
+        run.document.slo = vec![SloResult { key: path.to_string(), limit, value, held, open: None }];
+        run
+    }
+
     /// A run at the planned `rate`.
     pub fn run(self, rate: f64) -> Run {
         let produced = rate.min(self.produce_max);

@@ -14,20 +14,21 @@ mod summary;
 
 use anyhow::bail;
 use report::curve::{CurveKind, POINTS_MAX};
-use report::latency::quantile::{P99, PercentileSpec};
 use runner::{Rate, Sweep};
 use text::exit;
 use text::quantity::Fraction;
 
 use super::BenchArgs;
-use super::limit::{LatencyLimit, SearchLimit};
 use super::load_options::rate;
 
 /// The default of `--steps`.
 const STEPS: usize = 16;
 
-/// The percentile to limit in a search from an OMB workload, which specifies no latency limit.
-const OMB_LIMIT: PercentileSpec = P99;
+/// The limit of a search if neither `--slo` nor the workload has one.
+const DEFAULT_SLO: &str = "p99.9 <= 10ms";
+
+/// The same for a search that an OMB workload requests.
+const OMB_SLO: &str = "p99 <= 1s";
 
 /// Arguments of `ringlog bench search`.
 #[derive(clap::Args, Clone, Debug)]
@@ -35,9 +36,6 @@ pub struct SearchArgs {
     /// The benchmark options that define the load. A rate flag adds one point.
     #[command(flatten)]
     pub bench: BenchArgs,
-    /// Upper limit on a metric, such as end_to_end_p99=50ms; a percentile alone is the produce response time
-    #[arg(long, value_name = "METRIC=LIMIT", default_value = "p99.9=10ms", help_heading = "Search")]
-    pub limit: SearchLimit,
     /// Stop when the highest passing rate and the lowest failing rate differ by at most this fraction
     #[arg(long, value_name = "SHARE", default_value = "5%", help_heading = "Search")]
     pub tolerance: Fraction,
@@ -86,37 +84,30 @@ pub struct CurveArgs {
 /// # Errors
 /// If a run cannot start or a report cannot be written.
 pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
+    search_with_default(args, DEFAULT_SLO)
+}
+
+fn search_with_default(args: &SearchArgs, default_slo: &str) -> anyhow::Result<u8> {
     let most = points_max(&args.bench);
     if args.tolerance.0 <= 0.0 || !(1..=most).contains(&args.steps) {
         bail!(exit::UsageError::new(format!(
             "--tolerance must be above 0 % and --steps between 1 and {most}"
         )));
     }
-    let mut bench = args.bench.clone();
-    let limit = match &args.limit {
-        SearchLimit::Response(limit) => Some(*limit),
-        SearchLimit::Other(slo) => {
-            bench.load_options.slo.insert(0, slo.clone());
-            None
-        }
-    };
-    let mut sweep = Sweep::open(&bench, CurveKind::Search, limit, Rate::OfMax(1.0))?;
+
+    let mut sweep = Sweep::open(&args.bench, CurveKind::Search, Some(default_slo), Rate::OfMax(1.0))?;
     let result = sweep.bisect(args.steps, args.tolerance.0, trials(args.repeats, args.steps));
     sweep.close(result)
 }
 
-/// Runs the search that `producerRate: 0` in an OMB workload requests, with a p99 limit of one second.
+/// Runs the search that `producerRate: 0` in an OMB workload requests.
 ///
 /// # Errors
 /// The same as for [`search`].
 pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
-    let limit = LatencyLimit { percentile: OMB_LIMIT.into(), us: 1e6 };
-    eprintln!(
-        "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
-         to set another limit"
-    );
-    let limit = SearchLimit::Response(limit);
-    search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS, repeats: None })
+    eprintln!("note    producerRate 0: searching for the highest rate");
+    let args = SearchArgs { bench: args.clone(), tolerance: Fraction(0.05), steps: STEPS, repeats: None };
+    search_with_default(&args, OMB_SLO)
 }
 
 /// Measures latency at each rate, and returns the exit code.

@@ -8,7 +8,7 @@ use load::CALIBRATION;
 use load::clock::wall_ms;
 use load::plan::Pace;
 use render::page::Banner;
-use report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
+use report::curve::{self, CurveDocument, CurveKind, CurvePoint, LimitingFactor};
 use text::exit;
 use text::quantity::{DurationArg, Fraction};
 use text::terminal;
@@ -16,7 +16,6 @@ use text::terminal;
 use super::bisection::{self, Trial};
 use super::summary;
 use crate::bench::experiment::{self, Experiment};
-use crate::bench::limit::LatencyLimit;
 use crate::bench::load_options::LoadOptions;
 use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
@@ -45,7 +44,6 @@ pub(super) struct Sweep {
     json: bool,
     distributed: bool,
     kind: CurveKind,
-    limit: Option<CurveLimit>,
     /// The records per second that the consumers of a share group can process.
     queue_capacity: Option<f64>,
     /// The rate of `--rate`, `--mb-rate` or `--rate-of-max`.
@@ -59,11 +57,11 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// Validates the load at its `largest` rate and starts local brokers.
+    /// Validates the load at its `largest` rate and starts local brokers. `default_slo` applies if the load has no SLO.
     pub(super) fn open(
         args: &BenchArgs,
         kind: CurveKind,
-        limit: Option<LatencyLimit>,
+        default_slo: Option<&str>,
         largest: Rate,
     ) -> anyhow::Result<Sweep> {
         experiment::check_options_apply(args, &[args])?;
@@ -104,6 +102,11 @@ impl Sweep {
                  run the plan with plain `ringlog bench`"
             ));
         }
+        if let Some(slo) = default_slo.filter(|_| largest.slos.is_empty()) {
+            terminal::note(&format!("note    the limit is {slo}; set another with --slo"));
+            load_options.slo.push(slo.parse().map_err(anyhow::Error::msg)?);
+        }
+
         let plan = &largest.plan;
         let processing_time = plan.queue.map(|queue| queue.processing_time).filter(|time| !time.is_zero());
         Ok(Sweep {
@@ -113,7 +116,6 @@ impl Sweep {
             json: args.json,
             distributed,
             kind,
-            limit: limit.map(LatencyLimit::facts),
             flag_rate,
             document: None,
             max_records_per_s: None,
@@ -239,7 +241,7 @@ impl Sweep {
             Pace::Closed | Pace::OfMax { .. } => 0.0,
         };
         let refused = !outcome.errors.is_empty() || outcome.unanswered > 0;
-        let mut point = curve::assess(&run, &name, planned, self.limit.as_ref(), refused);
+        let mut point = curve::assess(&run, &name, planned, refused);
         // In `curve.json`, an interrupted run has no limiting factor.
         point.stopped_by.take_if(|factor| outcome.interrupted && *factor == LimitingFactor::Incomplete);
         let document = self.document.get_or_insert_with(|| CurveDocument {
@@ -250,7 +252,7 @@ impl Sweep {
             max_records_per_s: self.max_records_per_s,
             ignored_rate_plan: session.rate_plan().map(ToString::to_string),
             partial: true,
-            ..CurveDocument::new(&run.document, self.limit.clone())
+            ..CurveDocument::new(&run.document)
         });
         match repeated {
             Some(at) => document.points[at].add_trial(point.clone()),

@@ -86,7 +86,7 @@ mod tests {
             stopped_by: (step > 7).then_some(LimitingFactor::Slo),
             ..CurvePoint::default()
         };
-        let mut document = CurveDocument::new(&sample::run(7).document, None);
+        let mut document = CurveDocument::new(&sample::run(7).document);
         document.kind = CurveKind::Search;
         document.points = (1..=12).map(point).collect();
         document.conclude();
@@ -100,7 +100,7 @@ mod tests {
     fn noisy_sweep_advises_repeating_it_without_the_interference() {
         let text = |kind, factor| {
             let points = vec![CurvePoint { stopped_by: Some(factor), ..CurvePoint::default() }; 2];
-            summary(&CurveDocument { kind, points, ..CurveDocument::new(&sample::run(7).document, None) })
+            summary(&CurveDocument { kind, points, ..CurveDocument::new(&sample::run(7).document) })
         };
         let host = text(CurveKind::Curve, LimitingFactor::Host);
         assert!(host.contains("repeat the curve on a machine") && !host.contains("--threads"), "{host}");

@@ -88,7 +88,7 @@ fn a_rate_that_violates_an_slo_is_not_sustainable() {
 
 #[test]
 fn a_search_rejects_a_rate_that_consumers_cannot_read() {
-    let run = bench("search --limit p50=10m --steps 1 --warmup 0s --duration 2s --linger 100ms", |cluster| {
+    let run = bench("search --slo p50<10m --steps 1 --warmup 0s --duration 2s --linger 100ms", |cluster| {
         delay_all(cluster);
         // The search starts at half of `CAPACITY`, but this delay limits consumers to a quarter of `CAPACITY`.
         cluster.brokers.iter_mut().for_each(|broker| broker.fetch_delay = Some(4 * DELAY));

@@ -15,6 +15,7 @@ use load::interval::{LatencyKind, LatencySet};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+pub use self::names::scope;
 pub use self::path::without_selectors;
 use super::stats::BetterDirection;
 use crate::RunReport;
@@ -264,8 +265,19 @@ pub fn lookup(name: &str) -> Option<(String, MetricSpec)> {
         return Some((known.to_string(), spec.clone()));
     }
 
-    let known = if short.is_some() { name.to_string() } else { path.clone() };
-    path.split('|').all(is_number).then(|| (known.clone(), MetricSpec::at(&known, path.clone())))
+    if path.split('|').all(is_number) {
+        let known = if short.is_some() { name.to_string() } else { path.clone() };
+        return Some((known.clone(), MetricSpec::at(&known, path)));
+    }
+
+    // A misspelt path in a section, such as `check.p99`, does not refer to a group.
+    let (first, _) = name.split_once('.')?;
+    if NUMBERS.iter().any(|path| path.split(['.', '[']).next() == Some(first)) {
+        return None;
+    }
+    let scoped = names::scoped_paths(name).into_iter().map(|path| with_percentile_key(&path));
+    let scoped: Vec<String> = scoped.filter(|path| is_number(path)).collect();
+    (!scoped.is_empty()).then(|| (name.to_string(), MetricSpec::at(name, scoped.join("|"))))
 }
 
 /// Splits `fetch_us.p99.5` into the distribution's path and the percentile.

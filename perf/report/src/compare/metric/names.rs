@@ -11,6 +11,7 @@ const FIGURES: &[(&str, &str)] = &[
     ("read", "check.read"),
     ("lost", "check.lost"),
     ("duplicate", "check.duplicate"),
+    ("duplicated", "check.duplicate"),
     ("reordered", "check.reordered"),
     ("corrupt", "check.corrupt"),
     ("expired", "check.expired"),
@@ -18,6 +19,9 @@ const FIGURES: &[(&str, &str)] = &[
     ("unchecked", "check.unchecked"),
     ("write_amplification", "disk.write_amplification"),
     ("queue_depth", "disk.queue_depth"),
+    ("pause", "faults.pause_ms"),
+    ("recovery_time", "faults.recovery_s"),
+    ("isr_recovery_time", "faults.isr_recovery_s"),
     ("steal", "validity.steal_share"),
 ];
 
@@ -37,8 +41,38 @@ const DISTRIBUTIONS: &[(&str, &str)] = &[
     ("rebalance", "consumer_groups.rebalance_pause_us"),
     ("lag", "consumer_groups.lag_records"),
     ("before", "drain.produce_before_us|faults.before.response_us"),
+    ("degraded", "faults.degraded.response_us"),
     ("during", "drain.produce_during_us"),
 ];
+
+/// The names that only a group or topic has, with their paths in its row.
+const SCOPED_FIGURES: &[(&str, &str)] = &[
+    ("lag", "lag.max_records"),
+    ("rebalance_time", "rebalance_s"),
+    ("throughput", "throughput.mb_per_s"),
+    ("throughput_read", "throughput_read.mb_per_s"),
+];
+
+/// The lists that have a row for each named group and topic.
+const SCOPES: [&str; 2] = ["per_group", "per_topic"];
+
+/// Returns the paths that a name such as `payments.end_to_end_p99` may stand for, since `payments` is a group or a topic.
+pub(super) fn scoped_paths(name: &str) -> Vec<String> {
+    let Some((scope, name)) = name.split_once('.') else { return Vec::new() };
+    if scope.is_empty() || !scope.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
+        return Vec::new();
+    }
+
+    let own = SCOPED_FIGURES.iter().find(|(known, _)| *known == name).map(|(_, path)| path.to_string());
+    let path = own.or_else(|| statistic_of_distribution(name)).unwrap_or_else(|| name.to_string());
+    SCOPES.map(|list| format!("{list}[name={scope}].{path}")).to_vec()
+}
+
+/// Returns the group or topic whose row `path` selects by name.
+pub fn scope(path: &str) -> Option<&str> {
+    let selected = SCOPES.iter().find_map(|list| path.strip_prefix(list)?.strip_prefix("[name="))?;
+    selected.split([']', ',']).next()
+}
 
 /// Returns the path in `report.json` that a short name stands for.
 pub(super) fn path_of(name: &str) -> Option<String> {
