@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_time_needs_its_unit() {
-        for limit in ["p99 < 20", "failover.pause_ms <= 1_500", "drain_time<0.5", "before_p99 < 20"] {
+        for limit in ["p99 < 20", "failover.pause_ms <= 1_500", "drain_time<0.5", "before_drain_max < 20"] {
             assert!(limit.parse::<Slo>().is_err_and(|error| error.contains("needs a unit")), "{limit}");
         }
         for limit in

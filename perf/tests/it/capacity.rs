@@ -58,7 +58,11 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
     let highest: Vec<_> =
         document.systems.iter().map(|system| system.sweep.sustainable.records_per_s).collect();
     assert_eq!(highest, [31_500.0, 40_000.0, 80_000.0]);
-    assert_eq!(document.warnings, ["the limits differ (A: produce p95 <= 10ms | B, C: none)"], "rates may differ");
+    assert_eq!(
+        document.warnings,
+        ["the limits differ (A: produce p95 <= 10ms | B, C: none)"],
+        "rates may differ"
+    );
     let html = page::capacity(&document, dir.path());
     assert_shows(
         &html,

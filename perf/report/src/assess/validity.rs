@@ -200,7 +200,7 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
         next.push((why.to_string(), command(document, "", &[half])));
     } else if produces && !validity.kept_up() && document.quota_limit().is_none() {
         let why = "find the highest rate that this broker can sustain".to_string();
-        next.push((why, command(document, "search", &[("limit", "p99=10ms".to_string())])));
+        next.push((why, command(document, "search", &[])));
     }
     if taken && !suggestion::is_remote(document) {
         next.push((

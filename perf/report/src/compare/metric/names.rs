@@ -33,16 +33,15 @@ const DISTRIBUTIONS: &[(&str, &str)] = &[
     ("end_to_end", "end_to_end_us"),
     ("end2end", "end_to_end_us"),
     ("fetch", "fetch_us"),
-    ("1_replica", "cluster.replication.without.response_us"),
     ("commit", "transactions.commit_us"),
     ("pause", "transactions.pause_us"),
     ("offsets", "consumer_groups.commit_us"),
     ("join", "consumer_groups.join_us"),
     ("rebalance", "consumer_groups.rebalance_pause_us"),
     ("lag", "consumer_groups.lag_records"),
-    ("before", "drain.produce_before_us|faults.before.response_us"),
+    ("before_drain", "drain.produce_before_us"),
     ("degraded", "faults.degraded.response_us"),
-    ("during", "drain.produce_during_us"),
+    ("during_drain", "drain.produce_during_us"),
 ];
 
 /// The names that only a group or topic has, with their paths in its row.
