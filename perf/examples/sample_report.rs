@@ -41,7 +41,7 @@ fn main() -> anyhow::Result<()> {
     let (a, b) = (runs::read(&dir.join("a"))?, runs::read(&dir.join("b"))?);
     let command_line = "ringlog report compare a b".to_string();
     let options = CompareOptions { command_line, ..CompareOptions::default() };
-    let document = compare::compare_sets(&a, &b, &[], options)?;
+    let document = compare::compare_sets(&a, &b, options)?;
     let file = dir.join("comparison.html");
     std::fs::write(dir.join("comparison.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(&file, page::comparison(&document, &a, &b, &dir))?;
@@ -136,11 +136,8 @@ fn write_overlay(dir: &Path) -> anyhow::Result<()> {
         sources.extend(import::read(&InputArgument::parse(&path)?, Some(TimeUnit::Us))?);
     }
     let command_line = "ringlog report compare a/* b/* java.hlog omb.json --hlog-unit us".to_string();
-    let document = compare::compare_sources(
-        &sources,
-        &[],
-        &CompareOptions { command_line, ..CompareOptions::default() },
-    )?;
+    let document =
+        compare::compare_sources(&sources, &CompareOptions { command_line, ..CompareOptions::default() })?;
     std::fs::write(dir.join("overlay.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(dir.join("overlay.html"), page::overlay(&document, &sources, dir, &page::Banner::None))?;
     println!("overlay {}", dir.join("overlay.html").display());

@@ -3,8 +3,7 @@
 use client::exit::of_client;
 use load::LoadError;
 use report::compare::CompareError;
-use report::compare::noise::NoiseError;
-use text::exit::{CONNECTION, DATA_CHECK, FAILED, INVALID, PRECONDITION, USAGE};
+use text::exit::{CONNECTION, DATA_CHECK, FAILED, PRECONDITION, USAGE};
 
 use crate::bench::disk;
 
@@ -21,9 +20,6 @@ pub fn of_error(error: &anyhow::Error) -> u8 {
                 CompareError::Broken(_) => DATA_CHECK,
                 CompareError::NoMetric { .. } => USAGE,
             };
-        }
-        if let Some(NoiseError::TooFew { .. }) = cause.downcast_ref::<NoiseError>() {
-            return INVALID;
         }
         if let Some(e) = cause.downcast_ref::<LoadError>() {
             return of_load(e);

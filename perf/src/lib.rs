@@ -8,6 +8,7 @@
 //! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
 //! | [`report_command`] | `ringlog report`: the commands that work on saved runs |
 //! | [`exit_code`] | The exit codes of the benchmark's errors and verdicts |
+//! | [`threshold`] | The `--threshold` option |
 //! | [`quantity`] | Parsing of the option values that describe a load |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
@@ -27,4 +28,5 @@ pub mod exit_code;
 pub mod floors;
 pub mod quantity;
 pub mod report_command;
+pub mod threshold;
 pub mod versus;

@@ -4,6 +4,8 @@
 //! value in older documents to the `complete_` function of its document. `tools/tests/data` has reports of each
 //! release.
 
+mod findings;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -13,14 +15,13 @@ use crate::broker::observed::ObservedBroker;
 use crate::broker::remote::RemoteCluster;
 use crate::broker::stages::{BrokerStages, NodeCores};
 use crate::broker::topic::TopicDurability;
-use crate::compare::stats::{BetterDirection, Comparison};
 use crate::curve::{
     CapacityRange, CurveDocument, CurveLimit, CurvePoint, LimitingFactor, PointLatency, SearchResult, assess,
 };
 use crate::host::health::HostHealth;
 use crate::judge::{Figure, Limit, LimitVerdict, Noise};
 use crate::run::cause::{EarlyEnd, InvalidCause};
-use crate::run::data::{DurabilityMode, SloResult};
+use crate::run::data::SloResult;
 use crate::traffic::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
 use crate::traffic::groups::ConsumerGroups;
 use crate::versus::conditions::RunConditions;
@@ -135,11 +136,7 @@ pub(crate) fn complete_comparison(comparison: &mut Value) {
     for side in ["a", "b"] {
         add(comparison, side, json!({ "saturated": false }));
     }
-}
-
-/// Completes a file of noise floors.
-pub(crate) fn complete_noise(file: &mut Value) {
-    add(file, "entries", json!({ "shape": "planned", "disturbed": 0 }));
+    findings::judge_comparison_again(comparison);
 }
 
 /// Completes a `versus.json`.
@@ -158,7 +155,8 @@ pub(crate) fn complete_row(row: &mut Value) {
 
     visit(row, "slots", &mut complete_slot);
     visit(row, "unpinned", &mut complete_slot);
-    visit(row, "results", &mut complete_result);
+    add(row, "results", json!({ "ours_runs": { "marks": [] }, "theirs_runs": { "marks": [] } }));
+    findings::judge_row_again(row);
 }
 
 fn complete_slot(slot: &mut Value) {
@@ -167,16 +165,6 @@ fn complete_slot(slot: &mut Value) {
     add(slot, "conditions", RunConditions::default());
     add(slot, "conditions.noise", Noise::default());
     add(slot, "conditions.hosts", json!({ "timeline": [] }));
-}
-
-fn complete_result(result: &mut Value) {
-    add(result, "", json!({ "ours_runs": { "marks": [] }, "theirs_runs": { "marks": [] } }));
-
-    if let Ok(ratio) = Comparison::deserialize(&result["times_better"])
-        && result["finding"].is_null()
-    {
-        result["finding"] = json!(ratio.finding(BetterDirection::Higher, 0.0));
-    }
 }
 
 /// Adds each key of `added` to the objects at `path` that lack it.
@@ -362,18 +350,12 @@ pub(crate) fn client_setting(report: &RunReport, name: &str) -> String {
     }
 }
 
-/// The durability label under which earlier releases saved the noise floor of this run's target, if it differs. They
-/// did not read a remote cluster's flush settings.
-pub(crate) fn earlier_durability_label(report: &RunReport) -> Option<String> {
-    report.remote.as_ref().map(|_| DurabilityMode::Unknown { acks: report.load.acks }.label())
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::{Path, PathBuf};
 
     use super::*;
-    use crate::compare::stats::Finding;
+    use crate::judge::Finding;
     use crate::versus::document::VersusReport;
     use crate::{curve, run, sample, versus};
 
@@ -436,6 +418,7 @@ mod tests {
             "rows.slots.conditions",
             "rows.slots.time",
             "rows.results.finding",
+            "rows.results.threshold",
             "rows.results.ours_runs",
             "rows.results.theirs_runs",
         ];
@@ -443,7 +426,7 @@ mod tests {
         let old: VersusReport =
             parse(&without(&versus::sample::document(), &newer), complete_versus).unwrap();
         let findings: Vec<Finding> = old.rows[0].results.iter().map(|result| result.finding).collect();
-        assert_eq!(findings, [Finding::NoChange, Finding::Faster]);
+        assert_eq!(findings, [Finding::Pass, Finding::Improvement]);
     }
 
     #[test]

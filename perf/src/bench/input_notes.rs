@@ -30,7 +30,6 @@ pub(super) fn print_for_command_line(bench: &Bench, known: BrokerSettingChecks) 
         None => print_for_settings([&bench.args], known),
         Some(BenchCommand::Search(args)) => print_for_settings([&args.bench], known),
         Some(BenchCommand::Curve(args)) => print_for_settings([&args.bench], known),
-        Some(BenchCommand::Noise(args)) => print_for_settings([&args.bench], known),
         Some(BenchCommand::Compare(args)) => vary = args.vary.as_ref(),
         Some(BenchCommand::Versus(args)) => {
             vary = args.vary.as_ref();

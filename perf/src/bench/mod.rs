@@ -34,7 +34,6 @@
 //! | `describe` | Run header, settings list and the command that repeats a run |
 //! | `run` | The steps of a single run |
 //! | `experiment` | Runs variants in interleaved repeats; `--vary` and the brokers' warm-up |
-//! | `noise` | `bench noise`: variation between identical runs |
 //! | `pairs`, `side` | `bench compare`: interleaved runs of two settings, binaries or brokers |
 //! | `floors` | `bench floors`: hardware limits, measured without a broker |
 //! | `run_floors` | `--floors`: hardware and load generator limits for one run |
@@ -65,7 +64,6 @@ mod live_metrics;
 pub mod load_options;
 mod measurement;
 pub mod merge;
-pub mod noise;
 pub mod omb;
 mod outcome;
 pub mod pairs;
@@ -131,8 +129,6 @@ pub enum BenchCommand {
     Search(Box<sweep::SearchArgs>),
     /// Measure latency at each of several rates
     Curve(Box<sweep::CurveArgs>),
-    /// Repeat a run ten times to measure run-to-run noise, and save it for comparisons
-    Noise(Box<noise::NoiseArgs>),
     /// Compare two settings, binaries or brokers, or several values of one parameter, in interleaved runs
     #[command(after_help = pairs::AFTER)]
     Compare(Box<pairs::CompareArgs>),
@@ -188,7 +184,6 @@ pub fn run_command(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<
         None => run(&BenchArgs { commands: bench.at.clone(), ..bench.args.clone() }),
         Some(BenchCommand::Search(args)) => sweep::search(args),
         Some(BenchCommand::Curve(args)) => sweep::curve(args),
-        Some(BenchCommand::Noise(args)) => noise::run(args),
         Some(BenchCommand::Compare(args)) => pairs::run(args, known),
         Some(BenchCommand::Workloads(args)) => workload::print(args).map(|()| 0),
         Some(BenchCommand::Floors(args)) => floors::run(args),

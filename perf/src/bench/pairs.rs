@@ -25,6 +25,7 @@ use super::experiment::{self, Experiment, Variation};
 use super::side::{BrokerSettingChecks, SideOverrides};
 use super::{BenchArgs, describe, input_notes};
 use crate::exit_code;
+use crate::threshold::ThresholdArgs;
 
 /// Estimated overhead per run in seconds, beyond warm-up and measurement: startup, topic creation, read-back,
 /// shutdown and waiting for an idle disk.
@@ -69,9 +70,9 @@ pub struct CompareArgs {
     /// Write an extra copy of the HTML report to this file
     #[arg(long, value_name = "FILE", help_heading = "Comparison")]
     pub html: Option<PathBuf>,
-    /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
-    #[arg(long, value_name = "DIR", help_heading = "Comparison")]
-    pub noise: Option<PathBuf>,
+    /// The loss that matters.
+    #[command(flatten)]
+    pub threshold: ThresholdArgs,
     /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Comparison")]
     pub quiet_max: DurationArg,
@@ -229,11 +230,11 @@ fn judge(
 ) -> anyhow::Result<u8> {
     let options = CompareOptions {
         metrics: args.metric.clone(),
+        thresholds: args.threshold.thresholds(),
         deliberate: true,
         command_line: describe::as_typed(),
         ..CompareOptions::default()
     };
-    let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
     let publish =
         |name: &str, json: String, table: String, html: &dyn Fn(&Path) -> String| -> anyhow::Result<()> {
             let write = |file: &Path, text: String| {
@@ -258,7 +259,7 @@ fn judge(
 
     let Some(Variation { name: parameter, .. }) = &args.vary else {
         let (a, b) = (&sets[0], &sets[1]);
-        let document = compare::compare_sets(a, b, &stores, options)?;
+        let document = compare::compare_sets(a, b, options)?;
         let (json, table) =
             (serde_json::to_string_pretty(&document)?, paired::terminal(&document, Screen::output()));
         publish("comparison.json", json, table, &|here: &Path| page::comparison(&document, a, b, here))?;
@@ -266,7 +267,7 @@ fn judge(
     };
 
     let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
-    let mut document = compare::compare_sources(&sources, &stores, &options)?;
+    let mut document = compare::compare_sources(&sources, &options)?;
     // The variants differ on purpose.
     document.warnings.clear();
     let code = sweep_exit_code(sets, failures);

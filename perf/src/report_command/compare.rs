@@ -11,23 +11,23 @@ use report::compare::import::{self, InputArgument, TimeUnit};
 use report::compare::overlay::{OverlayDocument, SOURCES_MAX};
 use report::compare::source::Source;
 use report::compare::{self, CompareError, CompareOptions};
-use text::default_dirs;
 use text::exit::{self, UsageError};
 use text::shell::quoted;
 use text::terminal::Screen;
 
 use super::input::input_error;
 use super::output::OutputArgs;
+use crate::threshold::ThresholdArgs;
 
 pub(super) const HELP: &str = "\
 Name an input with NAME=PATH. Options for one log follow its path: FILE#tag=READ,unit=us,as=end_to_end.
 
-Two directories get a verdict: faster, slower or no change found. It needs five pairs of runs, in chronological order.
-A change is reported if its 95 % confidence interval excludes zero and it exceeds the machine's noise floor.
+Two directories get a verdict from five or more pairs of runs, in chronological order.
+B passes if the runs rule out a loss above --threshold.
 More inputs, imported files or --overlay give an overlay, which never exits with 3 or 6.
 Results of `bench curve` and `bench search` give a capacity comparison, which never exits with 3, 6 or 10.
 
-Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression · 99 SLO violated";
+Exit codes: 0 pass · 3 runs not comparable · 5 a data check failed · 6 undecided · 10 regression · 99 SLO violated";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompareArgs {
@@ -38,6 +38,8 @@ pub(super) struct CompareArgs {
     /// Metric that determines the verdict; may be repeated [default: chosen by the load]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     metric: Vec<String>,
+    #[command(flatten)]
+    threshold: ThresholdArgs,
     /// Compare even if machines, loads or durability modes differ, or a data check failed
     #[arg(long)]
     force: bool,
@@ -47,9 +49,6 @@ pub(super) struct CompareArgs {
     /// Unit of the values in HdrHistogram logs from other tools
     #[arg(long, value_name = "UNIT")]
     hlog_unit: Option<TimeUnit>,
-    /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
-    #[arg(long, value_name = "DIR")]
-    noise: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -64,16 +63,16 @@ pub(super) fn run(args: &CompareArgs) -> anyhow::Result<u8> {
     let sources = read_sources(args)?;
     let options = CompareOptions {
         metrics: args.metric.clone(),
+        thresholds: args.threshold.thresholds(),
         force: args.force,
         deliberate: false,
         command_line: command_line(args),
     };
-    let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
     let ([Source { runs: Some(a), .. }, Source { runs: Some(b), .. }], false) = (&sources[..], args.overlay)
     else {
-        return show_overlay(args, &sources, &compare::compare_sources(&sources, &stores, &options)?);
+        return show_overlay(args, &sources, &compare::compare_sources(&sources, &options)?);
     };
-    let document = match compare::compare_sets(a, b, &stores, options) {
+    let document = match compare::compare_sets(a, b, options) {
         Err(error)
             if matches!(error.downcast_ref(), Some(CompareError::Unlike(_) | CompareError::Broken(_))) =>
         {
@@ -152,11 +151,13 @@ fn command_line(args: &CompareArgs) -> String {
     let mut words = vec!["ringlog report compare".to_string(), path(&args.a)];
     words.extend(args.b.iter().map(path));
     words.extend(args.metric.iter().map(|name| format!("--metric {name}")));
+    words.extend(
+        args.threshold.threshold.iter().map(|loss| format!("--threshold {}", quoted(&loss.to_string()))),
+    );
     words.extend(args.force.then(|| "--force".to_string()));
     words.extend(args.overlay.then(|| "--overlay".to_string()));
     words.extend(
         args.hlog_unit.and_then(|unit| Some(format!("--hlog-unit {}", unit.to_possible_value()?.get_name()))),
     );
-    words.extend(args.noise.iter().map(|store| format!("--noise {}", path(store))));
     words.join(" ")
 }

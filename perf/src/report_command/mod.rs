@@ -3,7 +3,6 @@
 mod compare;
 mod index;
 mod input;
-mod noise;
 mod output;
 mod page;
 mod trend;
@@ -11,7 +10,6 @@ mod trend;
 use clap::{Args, Subcommand};
 use compare::CompareArgs;
 use index::IndexArgs;
-use noise::NoiseArgs;
 use page::PageArgs;
 use trend::TrendArgs;
 
@@ -26,7 +24,7 @@ pub struct ReportArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ReportCommand {
-    /// Overlay the latency of saved runs and imported results, and test for significant differences
+    /// Overlay the latency of saved runs and imported results, and test for a regression
     #[command(after_help = compare::HELP)]
     Compare(CompareArgs),
     /// Plot saved runs over time and mark regressions
@@ -36,8 +34,6 @@ enum ReportCommand {
     Index(IndexArgs),
     /// Merge the results of workers into one report
     Merge(MergeArgs),
-    /// Calculate and save this machine's noise floor from ten or more identical runs
-    Noise(NoiseArgs),
     /// Regenerate an HTML report from its saved data
     Page(PageArgs),
 }
@@ -52,7 +48,6 @@ pub fn run(args: &ReportArgs) -> anyhow::Result<u8> {
         ReportCommand::Trend(args) => trend::run(args),
         ReportCommand::Index(args) => index::run(args).map(|()| 0),
         ReportCommand::Merge(args) => merge::run(args),
-        ReportCommand::Noise(args) => noise::run(args).map(|()| 0),
         ReportCommand::Page(args) => page::run(args).map(|()| 0),
     }
 }

@@ -12,6 +12,7 @@ use text::shell::quoted;
 
 use super::client_settings::TypedClientSettings;
 use crate::bench::{Variation, load_options};
+use crate::threshold::ThresholdArgs;
 
 const LOCAL: &str = "Brokers on this machine";
 const EXISTING: &str = "Existing clusters";
@@ -64,6 +65,9 @@ pub struct VersusArgs {
     /// Pairs of runs per scenario; a confidence interval needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub pairs: u32,
+    /// The loss of Ringlog that counts as a regression.
+    #[command(flatten)]
+    pub threshold: ThresholdArgs,
     /// How long to measure in each run [default: that of --workload, otherwise 10s]
     #[arg(long, value_name = "TIME")]
     pub duration: Option<DurationArg>,
@@ -202,6 +206,7 @@ impl VersusArgs {
             ("--warmup", texts(self.warmup)),
             ("--broker-warmup", texts(self.broker_warmup)),
             ("--pairs", texts([self.pairs])),
+            ("--threshold", texts(&self.threshold.threshold)),
             ("--set", texts(&self.set)),
             ("--their-set", texts(&self.their_set)),
             ("--our-brokers", texts(&self.our_brokers)),

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use report::RunReport;
+use report::compare::threshold::Thresholds;
 use report::versus::document::{ResultDocument, SlotDocument};
-pub(super) use report::versus::result::result;
+use report::versus::result::result;
 use serde_json::json;
 
 use super::footprint::Footprint;
@@ -45,8 +46,13 @@ fn delivered_mb_per_s(report: &RunReport) -> Option<f64> {
 }
 
 /// Compares each of the named metrics over all pairs.
-pub(super) fn results(suite: &Suite, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
-    figures.iter().filter_map(|name| Some(result(name, suite.figure.get(name)?, slots))).collect()
+pub(super) fn results(
+    suite: &Suite,
+    figures: &[String],
+    slots: &[SlotDocument],
+    thresholds: &Thresholds,
+) -> Vec<ResultDocument> {
+    figures.iter().filter_map(|name| Some(result(name, suite.figure.get(name)?, slots, thresholds))).collect()
 }
 
 #[cfg(test)]
@@ -61,7 +67,7 @@ mod tests {
     use report::sample::sweep::SampleSystem;
     use report::versus::document::{FAILED, RunConditions, Side};
 
-    use super::super::fixture::{slot, suite};
+    use super::super::fixture::{result, slot, suite};
     use super::*;
 
     /// Whether latency, CPU time and another figure get a factor if the other side's run at `rate` has `change`.
@@ -73,11 +79,11 @@ mod tests {
         slots[1].conditions = RunConditions::of(&report);
         let [latency, other] = ["p99", "share"].map(|name| suite().figure[name].clone());
         let cpu = MetricSpec { path: "broker.cpu_seconds".to_string(), ..other.clone() };
-        [latency, cpu, other].map(|figure| result("p99", &figure, &slots).no_factor.is_none())
+        [latency, cpu, other].map(|figure| result("p99", &figure, &slots).not_comparable.is_none())
     }
 
     #[test]
-    fn latency_and_cpu_have_no_factor_unless_both_sides_did_the_same_work() {
+    fn latency_and_cpu_are_not_comparable_unless_both_sides_did_the_same_work() {
         let slow_consumers = factors(1_500.0, |_| {});
         let missed_rate = factors(500.0, |report| report.validity.achieved_share = 0.5);
         let isr_recovered =
@@ -87,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_at_each_sides_own_rate_has_no_factor_even_with_idle_cpus() {
+    fn latency_at_each_sides_own_rate_is_not_comparable_even_with_idle_cpus() {
         let closed = |depth| factors(500.0, |report| report.load.arrivals = Arrivals::Closed { depth });
         let share_of_max = factors(500.0, |report| report.load.max_records_per_s = Some(1e3));
         assert_eq!([closed(5), share_of_max], [[false, true, true]; 2]);
@@ -96,14 +102,14 @@ mod tests {
 
     #[test]
     fn a_missed_rate_withholds_the_latency_factor_even_if_steal_time_explains_it() {
-        for (achieved_share, reason) in [(1.0, Reason::Noise), (0.9, Reason::MissedRate)] {
+        for (achieved_share, reason) in [(1.0, None), (0.9, Some(Reason::MissedRate))] {
             let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
             let mut report = system.run(500.0).document;
             (report.validity.achieved_share, report.validity.steal_share) = (achieved_share, Some(0.1));
             assert_eq!(report.saturation(), None);
             let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
             slots[1].conditions = RunConditions::of(&report);
-            assert_eq!(result("p99", &suite().figure["p99"], &slots).no_factor_reason, Some(reason));
+            assert_eq!(result("p99", &suite().figure["p99"], &slots).not_comparable, reason);
         }
     }
 
@@ -112,8 +118,9 @@ mod tests {
         for lagging in 0..2 {
             let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
             slots[lagging].conditions.replicas_behind = Some("left the ISR".to_string());
-            let reasons = ["p99", "share"].map(|name| result(name, &suite().figure[name], &slots).no_factor);
-            assert_eq!(reasons, [Some("replicas fell behind".to_string()), None]);
+            let reasons =
+                ["p99", "share"].map(|name| result(name, &suite().figure[name], &slots).not_comparable);
+            assert_eq!(reasons, [Some(Reason::ReplicasBehind), None]);
         }
     }
 
@@ -127,15 +134,15 @@ mod tests {
                 .collect();
             spoil(&mut slots[1]);
             let found = result("share", &suite().figure["share"], &slots);
-            assert_eq!(found.no_factor, None);
+            assert_eq!(found.not_comparable, None);
 
             spoil(&mut slots[2]);
-            assert!(result("share", &suite().figure["share"], &slots).no_factor.is_some());
+            assert!(result("share", &suite().figure["share"], &slots).not_comparable.is_some());
         }
     }
 
     #[test]
-    fn an_end_to_end_latency_within_the_clock_error_has_no_factor() {
+    fn an_end_to_end_latency_within_the_clock_error_is_not_comparable() {
         let mut slots = [slot(1, Side::Ours, 100.0), slot(1, Side::Theirs, 900.0)];
         for (path, error_us, has_factor) in [
             ("end_to_end_us.p99", 200.0, false),
@@ -144,7 +151,7 @@ mod tests {
         ] {
             slots[0].conditions.clock_error_us = Some(error_us);
             let figure = MetricSpec { path: path.to_string(), ..suite().figure["p99"].clone() };
-            assert_eq!(result("p99", &figure, &slots).no_factor.is_none(), has_factor);
+            assert_eq!(result("p99", &figure, &slots).not_comparable.is_none(), has_factor);
         }
     }
 
@@ -168,9 +175,13 @@ mod tests {
         slots[0].conditions.backlog = Some(BacklogGrowth { mb_per_s: 5.0, limit_in_s: Some(600) });
         slots[2].conditions.not_steady = true;
         slots[1].conditions.saturation = Some("busy".to_string());
+        let after_one = result("p99", &suite().figure["p99"], &slots);
+        assert_eq!(after_one.not_comparable, None, "one odd run");
+
+        slots[3].conditions.saturation = Some("busy".to_string());
         let [latency, other] = ["p99", "share"].map(|name| result(name, &suite().figure[name], &slots));
-        assert!(latency.no_factor.is_some() && other.no_factor.is_none());
-        assert_eq!(latency.theirs_runs.marks, ["saturated in 1 of 3"]);
+        assert!(latency.not_comparable.is_some() && other.not_comparable.is_none());
+        assert_eq!(latency.theirs_runs.marks, ["saturated in 2 of 3"]);
         assert!(other.theirs_runs.marks.is_empty());
         assert_eq!((other.ours, other.ours_runs.range), (Some(2.0), Some((1.0, 3.0))));
         assert_eq!(
@@ -184,11 +195,11 @@ mod tests {
         let mut figure = suite().figure.remove("p99").unwrap();
         figure.path = "produce.response_us.p99".to_string();
         let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
-        assert_eq!(result("p99", &figure, &slots[..1]).no_factor, None);
+        assert_eq!(result("p99", &figure, &slots[..1]).not_comparable, None);
         slots[1].values.clear();
-        assert!(result("p99", &figure, &slots).no_factor.unwrap().contains("too few samples"));
+        assert_eq!(result("p99", &figure, &slots).not_comparable, Some(Reason::TooFewSamples));
         slots[1].verdict = FAILED.to_string();
-        assert_eq!(result("p99", &figure, &slots).no_factor, None);
+        assert_eq!(result("p99", &figure, &slots).not_comparable, None);
     }
 
     #[test]
@@ -227,7 +238,7 @@ mod tests {
                 [slot(pair, Side::Ours, 10.0 * drift), slot(pair, Side::Theirs, 40.0 * drift)]
             })
             .collect();
-        let results = results(&suite(), &["p99".to_string()], &slots);
+        let results = results(&suite(), &["p99".to_string()], &slots, &Thresholds::default());
         assert_eq!((results[0].ours, results[0].theirs), (Some(30.0), Some(120.0)));
         assert!((results[0].times_better.median_ratio - 4.0).abs() < 1e-9, "{results:?}");
     }
@@ -239,7 +250,7 @@ mod tests {
             values: BTreeMap::from([("p99".to_string(), None)]),
             ..slot(2, Side::Theirs, 0.0)
         });
-        let results = results(&suite(), &["p99".to_string()], &slots);
+        let results = results(&suite(), &["p99".to_string()], &slots, &Thresholds::default());
         assert_eq!((results[0].times_better.pairs, results[0].times_better.left_out), (1, 1));
         assert_eq!(results[0].theirs, Some(2.0));
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use report::versus::document::{Side, SlotDocument};
+use report::compare::metric::MetricSpec;
+use report::compare::threshold::Thresholds;
+use report::versus::document::{ResultDocument, Side, SlotDocument};
 
 use super::suite::Suite;
 
@@ -33,4 +35,9 @@ pub(super) fn suite() -> Suite {
                 [figure.share]\nlabel = 's'\nunit = '×'\nbetter = 'lower'\npath = 'share_of_floor[figure=p].ratio'\n\
                 [[row]]\nname = 'r'\ntitle = 'R'\nworkload = 'w'\ntheirs = 'flushed'\nfigures = ['p99', 'share']\n";
     toml::from_str(text).expect("a suite")
+}
+
+/// Compares one metric with the default thresholds.
+pub(super) fn result(name: &str, spec: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
+    report::versus::result::result(name, spec, slots, &Thresholds::default())
 }

@@ -14,7 +14,7 @@ use report::sample::sweep::SampleSystem;
 use report::versus::document::{RunConditions, Side};
 use text::exit;
 
-use super::{figures, fixture};
+use super::fixture;
 use crate::exit_code;
 
 fn run(rate: f64, change: impl FnOnce(&mut RunReport)) -> Run {
@@ -50,13 +50,10 @@ fn compared(candidate: &Run) -> (u8, String) {
     let baseline = SampleSystem { produce_max: 2_000.0, consume_max: 1e6, idle_us: 5_000.0 }.run(500.0);
     let [a, b] = [&baseline, candidate].map(repeated);
 
-    match compare::compare_sets(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() })
-    {
+    match compare::compare_sets(&a, &b, CompareOptions { deliberate: true, ..CompareOptions::default() }) {
         Ok(document) => {
-            assert_eq!(
-                compare::sentence::verdict(&document).contains("FAILED"),
-                document.failure.is_some() && document.exit_code() != 6
-            );
+            let sentence = compare::sentence::verdict(&document);
+            assert!(document.failure.iter().all(|failure| sentence.contains(&failure.reason)), "{sentence}");
             (document.exit_code(), document.warnings.concat())
         }
         Err(error) => (exit_code::of_error(&error), error.to_string()),
@@ -67,7 +64,7 @@ fn has_factor(report: &RunReport) -> bool {
     let mut slots = [fixture::slot(1, Side::Ours, 1.0), fixture::slot(1, Side::Theirs, 2.0)];
     slots[1].verdict = serde_json::json!(report.verdict).as_str().unwrap().to_string();
     slots[1].conditions = RunConditions::of(report);
-    figures::result("p99", &fixture::suite().figure["p99"], &slots).no_factor.is_none()
+    fixture::result("p99", &fixture::suite().figure["p99"], &slots).not_comparable.is_none()
 }
 
 fn versus_code(report: &RunReport, side: Side) -> u8 {
@@ -105,9 +102,9 @@ fn every_command_judges_the_same_bad_runs() {
         ("left the ISR", replicas, (0, 10, false, false)),
         ("was missed", run(500.0, |report| report.slo = slo(Some(9e3), false)), (99, 99, false, true)),
         ("not measured or", run(500.0, |report| report.slo = slo(None, false)), (99, 99, false, true)),
-        ("was missed", late(slo(Some(9e3), false)), (6, 6, false, false)),
-        ("upper bounds", late(slo(Some(1e3), true)), (0, 0, true, false)),
-        ("upper bounds", late(Vec::new()), (0, 0, true, false)),
+        ("was missed", late(slo(Some(9e3), false)), (6, 6, false, true)),
+        ("upper bounds", late(slo(Some(1e3), true)), (0, 0, true, true)),
+        ("upper bounds", late(Vec::new()), (0, 0, true, true)),
     ] {
         let judgement = run.document.judgement();
         let (compare_code, warnings) = compared(&run);

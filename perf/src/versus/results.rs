@@ -158,7 +158,8 @@ impl<'a> ComparisonResults<'a> {
         row.results = match row.not_measured {
             Some(_) => Vec::new(),
             None => {
-                figures::results(&plan.suite, &workload_rows::shown_figures(spec, &row.slots), &row.slots)
+                let shown = workload_rows::shown_figures(spec, &row.slots);
+                figures::results(&plan.suite, &shown, &row.slots, &plan.args.threshold.thresholds())
             }
         };
     }

@@ -106,17 +106,20 @@ pub(super) fn figures(plan: &Plan) -> Vec<String> {
 /// Returns the figures that a row shows after these runs. A workload's row leads with the figure that decides between
 /// them, whereas a suite lists its own.
 pub(super) fn shown_figures(row: &Row, slots: &[SlotDocument]) -> Vec<String> {
-    let facts: Vec<_> = slots.iter().filter(|slot| slot.verdict != FAILED).map(SlotDocument::facts).collect();
+    let facts = [Side::Ours, Side::Theirs].map(|side| {
+        let runs = slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED);
+        runs.map(SlotDocument::facts).collect::<Vec<_>>()
+    });
     let mut figures = row.figures.clone();
     let has_choice = row.is_user_workload && figures.iter().any(|name| name == "throughput");
-    if !has_choice || facts.is_empty() {
+    if !has_choice || facts.iter().all(Vec::is_empty) {
         return figures;
     }
 
     let headline = match deciding_metrics(&facts)[0] {
         "throughput" => "throughput",
         "throughput_read" => "read",
-        // At a rate that every run reached, throughput reflects only the schedule.
+        // At a rate that both sides reached, throughput reflects only the schedule.
         _ => return figures.into_iter().filter(|name| name != "throughput" && name != "read").collect(),
     };
     let has_value = |name: &str| slots.iter().any(|slot| slot.values.get(name).is_some_and(Option::is_some));

@@ -145,18 +145,6 @@ fn identical_or_invalid_sides_are_rejected() {
 }
 
 #[test]
-fn noise_measurement_gives_up_after_two_invalid_runs() {
-    let place = directory();
-    // No broker can reach this rate, so every run is invalid.
-    let command = ["bench", "noise", "--null", "--rate", "90000000", "--bytes", "2MB", "--out", "out"];
-    let output = ringlog(&place, &[&command[..], &SHORT].concat());
-    let said = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(6), "{said}");
-    assert!(said.contains("2 of 2 runs were invalid") && said.contains(" next: "), "{said}");
-    assert!(place.path().join("out/02/report.json").is_file() && !place.path().join("out/03").exists());
-}
-
-#[test]
 fn invalid_run_reports_usable_results_and_next_steps() {
     let place = directory();
     let command = ["bench", "--null", "--rate", "90000000", "--bytes", "2MB", "--out", "out"];
@@ -304,7 +292,7 @@ fn options_that_apply_to_no_broker_are_refused() {
     let cases: [(&str, &[&str]); 6] = [
         ("-b 127.0.0.1:1 --keep-data", &["--keep-data"]),
         ("null --keep-data", &["--keep-data"]),
-        ("noise --null --keep-data", &["--keep-data"]),
+        ("compare partitions=2 --null --keep-data", &["--keep-data"]),
         ("curve -b 127.0.0.1:1 --profile", &["--profile"]),
         (
             "compare 127.0.0.1:1 127.0.0.1:2 --broker-warmup 1s --min-free 1GiB",

@@ -1,4 +1,4 @@
-//! Tests `ringlog report compare`, `trend` and `noise` by running the real binary on synthetic benchmark runs with
+//! Tests `ringlog report compare` and `trend` by running the real binary on synthetic benchmark runs with
 //! known results.
 
 use std::fs;
@@ -123,17 +123,18 @@ fn a_slower_side_is_a_regression_with_exit_code_10() {
     let document = said.json();
     let p99 = row(&document, "produce_p99");
     assert!((p99["median_ratio"].as_f64().expect("a ratio") - 1.2).abs() < 0.01, "{p99}");
-    assert_eq!((&p99["finding"], &p99["primary"]), (&"slower".into(), &true.into()));
-    assert_eq!(row(&document, "throughput")["finding"], "no_change");
+    assert_eq!((&p99["finding"], &p99["primary"]), (&"pass".into(), &true.into()));
+    assert_eq!(row(&document, "produce_p50")["finding"], "regression");
+    assert_eq!(row(&document, "throughput")["finding"], "pass");
     assert_eq!(document["interleaved"], true);
     let table = compared(root.path(), &[]);
     assert_eq!(table.code, Some(10));
-    assert!(table.out.contains("VERDICT  ") && table.out.contains("SLOWER"), "{}", table.out);
+    assert!(table.out.contains("regression: produce p50 600 µs → 720 µs, +20.0 %"), "{}", table.out);
     assert!(compared(root.path(), &["--metric", "throughput"]).code == Some(0), "latency was not asked for");
 }
 
 #[test]
-fn throughput_decides_only_if_a_side_misses_the_fixed_rate() {
+fn throughput_leads_only_if_a_side_misses_the_fixed_rate() {
     let set = |share: f64| {
         let mut run = a_run(0, 1.0).with_derived_fields();
         run.document.validity.achieved_share = share;
@@ -148,9 +149,8 @@ fn throughput_decides_only_if_a_side_misses_the_fixed_rate() {
         }
     };
     for (share, code) in [(0.9975, 0), (0.9, 10)] {
-        let document =
-            compare_sets(&set(1.0), &set(share), &[], CompareOptions::default()).expect("comparable");
-        assert_eq!(document.primary().any(|row| row.metric == "throughput"), code != 0);
+        let document = compare_sets(&set(1.0), &set(share), CompareOptions::default()).expect("comparable");
+        assert_eq!(document.metrics[0].metric == "throughput", code != 0);
         assert_eq!(document.exit_code(), code);
     }
 }
@@ -161,20 +161,41 @@ fn faster_side_is_not_a_regression_and_the_output_is_deterministic() {
     two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 0.8));
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(0), "{}", said.err);
-    assert!(said.out.contains("FASTER"), "{}", said.out);
+    assert!(said.out.contains("improvement: produce p99"), "{}", said.out);
     assert_eq!(said.out, compared(root.path(), &[]).out);
     let markdown = compared(root.path(), &["--markdown"]).out;
     assert!(markdown.starts_with("**") && markdown.contains("| \\* produce p99 |"), "{markdown}");
 }
 
 #[test]
-fn comparing_equal_runs_reports_the_smallest_detectable_change() {
+fn the_threshold_separates_a_pass_from_a_regression() {
     let root = root();
-    two_sides(root.path(), &STEADY, &[1.01, 0.99, 1.0, 0.995, 1.005]);
-    let said = compared(root.path(), &[]);
-    assert_eq!(said.code, Some(0), "{}", said.err);
-    assert!(said.out.contains("no change found (detection limit 3.0 %)"), "{}", said.out);
-    assert!(said.out.contains("not measured on this machine"), "{}", said.out);
+    two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 1.05));
+
+    for (flags, code) in [
+        (&[][..], 0),
+        (&["--threshold", "2%"], 10),
+        (&["--threshold", "p99=2%"], 10),
+        (&["--threshold", "2%", "--threshold", "p50=8%", "--threshold", "p99=8%"], 0),
+        (&["--threshold", "10"], 2),
+    ] {
+        let said = compared(root.path(), flags);
+        assert_eq!(said.code, Some(code), "{flags:?}: {}{}", said.out, said.err);
+    }
+}
+
+#[test]
+fn a_stalled_run_does_not_hide_a_regression_and_a_wide_spread_does_not_pass() {
+    for (baseline, rise, code, words) in [
+        ([1.0, 1.01, 40.0, 1.005, 0.995], 6.0, 10, "regression: produce p99"),
+        ([1.0, 1.15, 0.85, 1.1, 0.9], 1.0, 6, "more pairs"),
+    ] {
+        let root = root();
+        two_sides(root.path(), &baseline, &STEADY.map(|factor| factor * rise));
+
+        let said = compared(root.path(), &[]);
+        assert!(said.code == Some(code) && said.out.contains(words), "{}", said.out);
+    }
 }
 
 #[test]
@@ -183,7 +204,7 @@ fn too_few_pairs_get_no_verdict_and_exit_code_6() {
     two_sides(root.path(), &STEADY[..4], &STEADY.map(|factor| factor * 3.0));
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(6), "{}", said.err);
-    assert!(said.out.contains("no verdict: 4 of 5 pairs"), "{}", said.out);
+    assert!(said.out.contains("4 of 5 pairs"), "{}", said.out);
     assert!(said.out.contains("1 run has no partner"), "{}", said.out);
     let single = ringlog(root.path(), &["report", "compare", "a/run-00", "b/run-01", "--json"]);
     assert_eq!((single.code, &single.json()["pairs"]), (Some(6), &1.into()), "{}", single.err);
@@ -271,62 +292,6 @@ fn a_warning_about_both_sides_names_the_side_that_it_quotes() {
 
     let said = compared(root.path(), &[]);
     assert!(said.out.contains("second reason (in B)"), "{}", said.out);
-}
-
-#[test]
-fn change_within_the_stored_noise_floor_is_not_reported() {
-    let root = root();
-    let noisy: Vec<Run> =
-        (0..12).map(|i| a_run(i, if i % 2 == 0 { 1.0 } else { 1.0 + 0.03 * (i % 5) as f64 })).collect();
-    folder(root.path(), "same", &noisy);
-    let measured = ringlog(root.path(), &["report", "noise", "same"]);
-    assert_eq!(measured.code, Some(0), "{}", measured.err);
-    let hardware_id = &SAMPLE.document.machine.hardware_id;
-    let file = root.path().join("home/ringlog/noise").join(format!("{hardware_id}.json"));
-    let stored: Value = serde_json::from_str(&fs::read_to_string(&file).expect("kept")).expect("JSON");
-    let floor = stored["entries"][0]["floors"]["produce_p99"].as_f64().expect("a floor");
-    assert!(floor > 0.03 && floor < 0.13, "{floor}");
-    assert_eq!(ringlog(root.path(), &["report", "noise", "same"]).code, Some(0));
-    let again: Value = serde_json::from_str(&fs::read_to_string(&file).expect("kept")).expect("JSON");
-    assert_eq!(stored, again, "the same runs replace their own entry");
-
-    two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 1.025));
-    assert_eq!(compared(root.path(), &["--noise", "elsewhere"]).code, Some(10), "without the floor");
-    let said = compared(root.path(), &[]);
-    assert_eq!(said.code, Some(0), "{}", said.out);
-    assert!(said.out.contains("12 identical runs of this workload"), "{}", said.out);
-    // Noise floors in a checkout's `perf/noise` are read too.
-    fs::create_dir_all(root.path().join("perf")).expect("a folder");
-    fs::rename(root.path().join("home/ringlog/noise"), root.path().join("perf/noise")).expect("moved");
-    let said = compared(root.path(), &[]);
-    assert!(said.out.contains("12 identical runs of this workload"), "{}", said.out);
-}
-
-#[test]
-fn runs_with_steal_time_count_toward_the_noise_floor_only_with_the_disturbed_flag() {
-    let root = root();
-    let taken = |position| {
-        let mut run = a_run(position, 1.0 + 0.01 * (position % 3) as f64);
-        run.document.validity.steal_share = Some(0.05);
-        run.document.validity.reasons = vec!["the machine's host took CPU time".to_string()];
-        run
-    };
-    folder(root.path(), "same", &(0..10).map(taken).collect::<Vec<_>>());
-    let said = ringlog(root.path(), &["report", "noise", "same"]);
-    assert!(said.code == Some(6) && said.err.contains("contains 0 valid runs"), "{}", said.err);
-    assert_eq!(ringlog(root.path(), &["report", "noise", "same", "--disturbed"]).code, Some(0));
-    two_sides(root.path(), &STEADY, &STEADY);
-    let said = compared(root.path(), &[]);
-    assert!(said.out.contains("10 of them with high CPU steal time"), "{}", said.out);
-}
-
-#[test]
-fn noise_floor_needs_ten_identical_runs() {
-    let root = root();
-    two_sides(root.path(), &STEADY, &STEADY);
-    let said = ringlog(root.path(), &["report", "noise", "a"]);
-    assert_eq!(said.code, Some(6));
-    assert!(said.err.contains("contains 5 valid runs; a noise floor needs 10"), "{}", said.err);
 }
 
 #[test]
@@ -433,7 +398,7 @@ fn comparison_page_values_match_the_json() {
         assert!((0..rows).all(shown), "{name} of each metric is on the page");
     }
     assert!(page.find("Latency by percentile").unwrap() < page.find("<table").unwrap());
-    assert!(page.contains(">FASTER<") && page.contains("class=\"heat ") && page.contains("own single"));
+    assert!(page.contains(">IMPROVEMENT<") && page.contains("class=\"heat ") && page.contains("own single"));
 }
 
 #[test]
@@ -475,7 +440,7 @@ fn runs_and_imports_are_overlaid_and_names_are_escaped() {
     let output = compared(root.path(), &[&inputs[..], &["--json", "--html", "page.html"]].concat());
     assert_eq!(output.code, Some(10), "{}", output.err);
     let sources = &output.json()["sources"];
-    assert_eq!(sources[1]["finding"], "slower");
+    assert_eq!(sources[1]["finding"], "regression");
     assert_eq!(sources[2]["latency_us"], sources[3]["latency_us"], "a run and its log");
     assert_eq!((&sources[2]["data_check"], &sources[3]["data_check"]), (&"passed".into(), &Value::Null));
     assert_eq!(sources[4]["latency_us"]["produce_response"]["p99"], 6200.0);
@@ -539,10 +504,14 @@ fn any_percentile_can_be_compared_but_a_partial_run_prevents_a_verdict() {
     let (_, b) = two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor / 2.0));
     let flags = ["--metric", "produce_p97.5,produce_p99.9", "--json"];
     let document = compared(root.path(), &flags).json();
-    assert_eq!(document["finding"], "faster");
+    assert_eq!(document["finding"], "improvement");
     assert!((row(&document, "produce_p975")["a"].as_f64().unwrap() - 1075.0).abs() < 2.0, "{document}");
     let missing = compared(root.path(), &["--metric", "produce_p95,fetch_p95"]);
-    assert!(missing.code == Some(6) && missing.out.contains("VERDICT  no verdict"), "{}", missing.out);
+    assert!(
+        missing.code == Some(6) && missing.out.contains("undecided: a deciding metric was not measured"),
+        "{}",
+        missing.out
+    );
 
     let mut interrupted = a_run(9, 0.5);
     interrupted.document.partial = true;

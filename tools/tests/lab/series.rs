@@ -1,55 +1,8 @@
-//! Tests series of runs: the same load repeated, or run at several rates.
+//! Tests series of runs: the same load at several rates.
 
 use std::process::Command;
 
 use crate::bench_dir::directory;
-
-#[test]
-fn ten_identical_runs_store_a_noise_floor_and_clean_up_their_data() {
-    let dir = directory();
-    let noise = |args: &[&str]| {
-        Command::new(env!("CARGO_BIN_EXE_ringlog"))
-            .args([
-                "bench",
-                "noise",
-                "--warmup",
-                "0s",
-                "--duration",
-                "300ms",
-                "--rate",
-                "3000",
-                "--quiet-max",
-                "0s",
-            ])
-            .args(args)
-            .arg("--data")
-            .arg(dir.path().join("data"))
-            .arg("--out")
-            .arg(dir.path().join("runs"))
-            .arg("--store")
-            .arg(dir.path().join("noise"))
-            .output()
-            .expect("the binary runs")
-    };
-    assert_eq!(noise(&["--runs", "9"]).status.code(), Some(2), "an interval needs ten");
-    assert_eq!(noise(&["--floors"]).status.code(), Some(2));
-    let output = noise(&[]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    // If load from other tests makes too many runs invalid, the command reports that and exits with 6.
-    assert!(matches!(output.status.code(), Some(0 | 6)), "{said}");
-    assert_eq!(std::fs::read_dir(dir.path().join("data")).expect("perf/data").count(), 0, "the data is gone");
-    if !output.status.success() {
-        assert!(said.contains("No noise floor") && said.contains(" next: "), "{said}");
-    } else {
-        assert!(dir.path().join("runs/10/report.json").is_file(), "{said}");
-        let kept = std::fs::read_dir(dir.path().join("noise")).expect("the store").next();
-        let path = kept.expect("a machine").expect("an entry").path();
-        let kept = std::fs::read_to_string(path).expect("a file");
-        let kept: serde_json::Value = serde_json::from_str(&kept).expect("json");
-        assert_eq!((&kept["entries"][0]["runs"], &kept["entries"][0]["pairs"]), (&10.into(), &5.into()));
-        assert!(kept["entries"][0]["floors"]["throughput"].is_f64(), "{kept}");
-    }
-}
 
 #[test]
 fn search_and_curve_write_one_document_and_a_directory_per_rate() {

@@ -126,7 +126,7 @@ fn saturated_row_shows_ranges_marks_histograms_and_hosts_but_no_latency_factor()
 fn document_without_hosts_conditions_and_ranges_still_renders() {
     fn strip(value: &mut Value) {
         const OPTIONAL: [&str; 7] =
-            ["hosts", "conditions", "no_factor", "ours_runs", "theirs_runs", "settings", "nodes"];
+            ["hosts", "conditions", "not_comparable", "ours_runs", "theirs_runs", "settings", "nodes"];
         match value {
             Value::Object(object) => {
                 object.retain(|key, _| !OPTIONAL.contains(&key.as_str()));
@@ -168,7 +168,6 @@ fn page_with_many_malicious_rows_stays_self_contained_small_and_escaped() {
         row.slots.iter_mut().for_each(|slot| slot.notes = vec![HOSTILE.repeat(100); 5]);
         row.ours.settings = vec![HOSTILE.to_string()];
         row.results[0].ours_runs.marks = vec![HOSTILE.to_string()];
-        row.results[0].no_factor = Some(HOSTILE.to_string());
         row.slots.iter_mut().for_each(|slot| slot.conditions.hosts[0].host = HOSTILE.to_string());
         document.hosts[0].host = HOSTILE.to_string();
         row.results = vec![row.results[0].clone(); 20];

@@ -4,8 +4,6 @@
 //! |---|---|---|
 //! | Reports | `perf/runs` | `ringlog-runs`, or `USER/runs` if the working directory is not writable |
 //! | Temporary broker data | `perf/data` | `USER/data` |
-//! | Noise floors, written to | `USER/noise` | `USER/noise` |
-//! | Noise floors, read from | `USER/noise` and `perf/noise` | `USER/noise` |
 //!
 //! `USER` is the user's data directory: `$XDG_DATA_HOME/ringlog` or `~/.local/share/ringlog`.
 
@@ -49,16 +47,6 @@ pub fn split(list: &Path) -> Vec<&Path> {
     let items = list.to_str().unwrap_or_default().split(',').map(str::trim);
     let dirs: Vec<&Path> = items.filter(|dir| !dir.is_empty()).map(Path::new).collect();
     if dirs.is_empty() { vec![list] } else { dirs }
-}
-
-/// Returns the directory in which noise floors are saved.
-pub fn noise() -> PathBuf {
-    user().join("noise")
-}
-
-/// Returns the directories to search for noise floors.
-pub fn all_noise() -> Vec<PathBuf> {
-    vec![noise(), Path::new(LAB).join("noise")]
 }
 
 /// Creates the directory `wanted` with its parents. If that name is taken, `.2`, `.3` and so on is appended.

@@ -11,7 +11,7 @@
 //! | [`stdio`] | `println!` and related macros that escape control characters and tolerate a closed terminal |
 //! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
 //! | [`exit`] | Exit codes, and errors that carry one |
-//! | [`default_dirs`] | Default directories for reports, data and noise floors |
+//! | [`default_dirs`] | Default directories for reports and data |
 //! | [`version`] | The version and commit of this program |
 
 // Declared first, so that its printing macros apply to all other modules.

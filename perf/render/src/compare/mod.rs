@@ -2,7 +2,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | [`paired`] | Two sets of runs, and a noise floor |
+//! | [`paired`] | Two sets of runs |
 //! | [`overlay`], [`capacity`], [`trend`], [`versus`] | The other kinds of comparison |
 //! | [`table`] | The table of compared metrics |
 //! | [`writer`] | Headings, tables and notes in either format |

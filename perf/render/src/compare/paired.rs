@@ -1,11 +1,8 @@
 //! Formats a comparison for a terminal or as Markdown.
 
 use std::fmt::Write;
-use std::path::Path;
 
-use report::compare::metric::METRICS;
 use report::compare::metric_comparison::RatioKind;
-use report::compare::noise::NoiseEntry;
 use report::compare::sentence::{pairs_words, verdict};
 use report::compare::verdict::{ComparisonDocument, MergedLatencies};
 use report::identity::workload_label;
@@ -17,14 +14,14 @@ use text::units;
 
 use super::table::{Table, in_markdown};
 
-/// Formats the comparison for a terminal. Intervals and noise floors are omitted if they do not fit.
+/// Formats the comparison for a terminal. Intervals and thresholds are omitted if they do not fit.
 pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
     let (table, narrow) = table(document).text(screen.width);
     let mut out = head(document);
     out.push_str(&table);
     out.push_str(" * Primary metrics determine the verdict. The others are informational.\n");
     if narrow {
-        out.push_str(" Use a wider terminal, --markdown or --html to see intervals and noise.\n");
+        out.push_str(" Use a wider terminal, --markdown or --html to see intervals and thresholds.\n");
     }
     out.push('\n');
     merged(&mut out, document);
@@ -43,25 +40,6 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
 
 fn table(document: &ComparisonDocument) -> Table<'_> {
     Table { sides: ["median A", "median B"], says: RatioKind::Change, rows: &document.metrics }
-}
-
-/// Formats a noise floor that was saved to `path` for a terminal.
-pub fn noise(entry: &NoiseEntry, path: &Path) -> String {
-    let mut out = format!(
-        "{} · {} · {} runs, {} consecutive pairs\n95 % of five-pair comparisons of identical runs differ \
-         by less than:\n",
-        entry.workload,
-        displayed_durability(&entry.durability),
-        entry.runs,
-        entry.pairs
-    );
-    for (name, metric) in METRICS.iter() {
-        if let Some(floor) = entry.floors.get(*name) {
-            let _ = writeln!(out, "  {:20} ±{}", metric.label, units::percent(*floor));
-        }
-    }
-    let _ = writeln!(out, "saved to {}", path.display());
-    out
 }
 
 /// Formats the comparison as Markdown, for a pull request.
@@ -106,7 +84,7 @@ fn head(document: &ComparisonDocument) -> String {
         displayed_durability(&document.durability),
         document.hardware_id
     );
-    let _ = writeln!(out, "noise floor: {}\n", document.noise.source);
+    out.push('\n');
     out
 }
 

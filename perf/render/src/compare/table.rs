@@ -3,15 +3,12 @@
 use std::fmt::Write;
 
 use report::compare::metric_comparison::{MetricComparison, RatioKind};
+use report::compare::stats::INTERVAL;
 use text::color::columns;
 use text::layout::TableLayout;
-use text::units;
 
-/// Index of the noise floor column. Comparisons with another broker omit it, because that broker's noise is not
-/// measured.
-const NOISE: usize = 5;
-/// The columns that a narrow terminal omits: the confidence interval and the noise floor.
-const WIDE_ONLY: [usize; 2] = [4, NOISE];
+/// The columns that a narrow terminal omits: the confidence interval and the threshold.
+const WIDE_ONLY: [usize; 2] = [4, 5];
 
 /// A table that compares two sides.
 #[derive(Debug, Clone, Copy)]
@@ -27,19 +24,14 @@ pub struct Table<'a> {
 impl Table<'_> {
     fn heads(&self) -> [String; 7] {
         let [a, b] = self.sides;
-        ["", a, b, self.says.head(), "95 % interval", "noise", "verdict"].map(str::to_string)
+        ["", a, b, self.says.head(), INTERVAL, "threshold", "verdict"].map(str::to_string)
     }
 
     fn cells(&self, row: &MetricComparison) -> [String; 7] {
-        let MetricComparison { comparison, .. } = row;
-        let interval = if comparison.is_enough() {
-            format!("{} … {}", self.says.words(comparison.low), self.says.words(comparison.high))
-        } else {
-            "–".to_string()
-        };
-        let ratio = match comparison.pairs {
+        let interval = row.interval_words().unwrap_or_else(|| "–".to_string());
+        let ratio = match row.comparison.pairs {
             0 => "–".to_string(),
-            _ => self.says.words(comparison.median_ratio),
+            _ => row.change_words(),
         };
         [
             format!("{}{}", if row.primary { "* " } else { "  " }, row.label),
@@ -47,7 +39,7 @@ impl Table<'_> {
             row.shown(row.b),
             ratio,
             interval,
-            row.noise_floor.map_or_else(|| "?".to_string(), |floor| format!("±{}", units::percent(floor))),
+            row.threshold_words(),
             row.words(),
         ]
     }
@@ -57,8 +49,7 @@ impl Table<'_> {
     pub fn text(&self, width: Option<usize>) -> (String, bool) {
         let mut rows: Vec<[String; 7]> =
             std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
-        let noise = (self.says == RatioKind::TimesBetter).then_some(NOISE);
-        let wide = with_columns(&rows, |column| Some(column) != noise);
+        let wide = with_columns(&rows, |_| true);
         let longest = wide.lines().map(columns).max().unwrap_or(0);
         if width.is_none_or(|width| longest <= width) {
             return (wide, false);

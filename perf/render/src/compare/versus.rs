@@ -127,21 +127,13 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
 /// Formats the factor by which Ringlog is better, between two `emphasis` markers, and its range or interval. A range
 /// names its number of pairs, because an interrupted comparison has fewer than its command asks for.
 fn factor(result: &ResultDocument, emphasis: &str) -> String {
-    if let Some(bound) = result.bound() {
-        let why = result.no_factor.as_deref().unwrap_or("runs were noisy");
-        return format!(
-            "{emphasis}{bound}{emphasis} in {}; {why}",
-            units::counted(result.times_better.pairs as u64, "pair")
-        );
-    }
-
     let seen = &result.times_better;
     let [median, low, high] = [seen.median_ratio, seen.low, seen.high].map(|v| number(Some(v)));
-    match (&result.no_factor, seen.pairs) {
-        (Some(reason), _) => format!("no factor: {reason}"),
+    match (result.not_comparable, seen.pairs) {
+        (Some(reason), _) => format!("not comparable: {}", reason.words()),
         (None, 0) => "-".to_string(),
         (None, 1) => format!("{emphasis}{median}{emphasis} in 1 pair"),
-        (None, pairs) if !seen.is_enough() => {
+        (None, pairs) if !seen.has_interval => {
             format!("{emphasis}{median}{emphasis} ({low} to {high}) in {pairs} pairs")
         }
         (None, _) => format!("{emphasis}{median}{emphasis} ({low} to {high})"),
@@ -180,10 +172,10 @@ fn results(row: &RowDocument) -> String {
     let mut lines = Vec::new();
     for (result, compared) in row.results.iter().zip(row.compared()) {
         let (seen, factor) = (&result.times_better, factor(result, ""));
-        lines.push(if result.no_factor.is_some() || result.at_least.is_some() || seen.pairs == 0 {
+        lines.push(if result.not_comparable.is_some() || seen.pairs == 0 {
             format!("{}: {factor}", result.label)
-        } else if seen.is_enough() {
-            format!("{}: times better {factor} with 95 % confidence, {}", result.label, compared.words())
+        } else if seen.has_interval {
+            format!("{}: times better {factor} with 99 % confidence, {}", result.label, compared.words())
         } else {
             format!("{}: times better {factor}", result.label)
         });
@@ -248,25 +240,6 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_replaces_the_factor_in_the_terminal_the_table_and_the_page() {
-        for withheld in [None, Some("the load generator was the bottleneck".to_string())] {
-            let mut document = report::versus::sample::document();
-            document.rows.truncate(1);
-            let result = &mut document.rows[0].results[1];
-            (result.at_least, result.no_factor) = (Some(1.5), withheld);
-
-            let page = crate::page::versus(
-                &document,
-                tempfile::tempdir().unwrap().path(),
-                &crate::page::Banner::None,
-            );
-            for text in [results(&document.rows[0]), markdown(&document), page] {
-                assert!(text.contains("at least 1.50 times"), "{text}");
-            }
-        }
-    }
-
-    #[test]
     fn a_long_latency_is_shown_in_seconds() {
         let mut document = report::versus::sample::document();
         let result = &mut document.rows[0].results[0];
@@ -276,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn terminal_and_markdown_show_ranges_and_marks_but_no_factor_for_a_saturated_broker() {
+    fn terminal_and_markdown_show_ranges_and_marks_but_no_ratio_for_a_saturated_broker() {
         let mut document = report::versus::sample::document();
         document.rows.drain(..2);
         document.rows[0].title = "a|<b>".to_string();

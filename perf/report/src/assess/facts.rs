@@ -17,13 +17,22 @@ use crate::run::data::{Arrivals, CheckVerdict, LatencySet, SloResult};
 const SAMPLED_SHARES: [f64; 14] =
     [0.015, 0.02, 0.03, 0.04, 0.05, 0.07, 0.1, 0.13, 0.16, 0.2, 0.3, 0.4, 0.6, 0.8];
 
-/// Returns the names of the metrics that decide between these runs. The first is the one to show.
+/// Returns the names of the metrics that decide for repeated runs of one configuration. The first is the one to show.
 pub fn deciding<'a>(reports: impl Iterator<Item = &'a RunReport>) -> Vec<String> {
-    // A partial run's rate says nothing about its load.
-    let (complete, partial): (Vec<_>, Vec<_>) = reports.partition(|report| !report.partial);
-    let counted = if complete.is_empty() { partial } else { complete };
+    deciding_between([reports])
+}
 
-    let facts: Vec<RunFacts> = counted.into_iter().map(RunReport::facts).collect();
+/// Like [`deciding`], for several sides.
+pub fn deciding_between<'a>(
+    sides: impl IntoIterator<Item = impl Iterator<Item = &'a RunReport>>,
+) -> Vec<String> {
+    let mut facts: Vec<Vec<RunFacts>> = Vec::new();
+    for reports in sides {
+        // A partial run's rate says nothing about its load.
+        let (complete, partial): (Vec<_>, Vec<_>) = reports.partition(|report| !report.partial);
+        let counted = if complete.is_empty() { partial } else { complete };
+        facts.push(counted.into_iter().map(RunReport::facts).collect());
+    }
     deciding_metrics(&facts).into_iter().map(str::to_string).collect()
 }
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use text::units;
 
 use super::metric::MetricSpec;
-use super::stats::{self, BetterDirection, Comparison, Finding, PAIRS_MIN};
-use crate::judge::{Figure, Reason, compare_figures};
+use super::stats::{self, BetterDirection, Comparison, PAIRS_MIN};
+use crate::judge::{Figure, Finding, Reason, compare_figures};
 
 /// The comparison of one metric between two sides. It is an element of `metrics` in `comparison.json`, and a row in
 /// comparison tables and pages.
@@ -28,16 +28,14 @@ pub struct MetricComparison {
     /// The median ratio, its confidence interval and the number of pairs.
     #[serde(flatten)]
     pub comparison: Comparison,
-    /// The machine's noise floor as a fraction, or `null` if unknown.
-    pub noise_floor: Option<f64>,
-    /// The smallest detectable change as a fraction, or `null` if there are too few pairs.
-    pub smallest_seen: Option<f64>,
+    /// The largest acceptable loss, as a fraction of the baseline.
+    pub threshold: f64,
     /// The verdict for this metric.
     pub finding: Finding,
     /// Why the measured difference is no verdict on the broker.
     pub no_verdict: Option<Reason>,
-    /// The factor by which the better side is at least better, if noise or the load generator qualifies the ratio.
-    pub at_least: Option<f64>,
+    /// If the finding is undecided, about how many more pairs would decide it.
+    pub more_pairs: Option<usize>,
     /// The metric's values for each pair of runs.
     pub runs: Vec<(f64, f64)>,
 }
@@ -63,13 +61,7 @@ impl RatioKind {
     /// Returns whether the range of the pairs replaces a confidence interval for which they are too few. Two brokers
     /// usually differ by far more than that range, whereas the range of a small change would be mistaken for a verdict.
     pub fn shows_range(self, comparison: &Comparison) -> bool {
-        self == Self::TimesBetter && comparison.pairs > 1 && !comparison.is_enough()
-    }
-
-    /// Formats the factor `at_least`, in the direction of the measured `ratio`.
-    pub fn bound(self, at_least: f64, ratio: f64) -> String {
-        let directions = if self == Self::Change { ["lower", "higher"] } else { ["worse", "better"] };
-        format!("at least {} times {}", units::significant(at_least), directions[usize::from(ratio > 1.0)])
+        self == Self::TimesBetter && comparison.pairs > 1 && !comparison.has_interval
     }
 
     /// Formats a ratio for display.
@@ -87,14 +79,13 @@ impl MetricComparison {
         name: &str,
         spec: &MetricSpec,
         figures: &[(Figure, Figure)],
-        noise_floor: Option<f64>,
+        threshold: f64,
     ) -> Option<MetricComparison> {
         let runs: Vec<(f64, f64)> = figures.iter().filter_map(|(a, b)| a.value.zip(b.value)).collect();
         let a = stats::median(runs.iter().map(|(a, _)| *a))?;
         let b = stats::median(runs.iter().map(|(_, b)| *b))?;
 
-        let floor = noise_floor.unwrap_or(0.0);
-        let found = compare_figures(figures, spec.better, floor);
+        let found = compare_figures(figures, spec.better, threshold);
         Some(MetricComparison {
             metric: name.to_string(),
             label: spec.label.clone(),
@@ -104,11 +95,10 @@ impl MetricComparison {
             a: Some(a),
             b: Some(b),
             comparison: found.ratio,
-            noise_floor,
-            smallest_seen: found.ratio.is_enough().then(|| found.ratio.smallest_seen(floor)),
-            finding: found.finding(),
+            threshold,
+            finding: found.finding,
             no_verdict: found.no_verdict,
-            at_least: found.at_least,
+            more_pairs: found.more_pairs,
             runs,
         })
     }
@@ -120,56 +110,60 @@ impl MetricComparison {
         self.runs.iter().map(ratio).filter(|ratio| ratio.is_finite() && *ratio > 0.0).collect()
     }
 
-    /// States the factor that holds at the bounds of the figures, if noise or the load generator qualifies the ratio.
-    pub fn bound(&self, says: RatioKind) -> Option<String> {
-        Some(says.bound(self.at_least?, self.comparison.median_ratio))
-    }
-
     /// Formats a value of this metric with its unit.
     pub fn shown(&self, value: Option<f64>) -> String {
         value.map_or_else(|| "–".to_string(), |value| units::with_unit(value, &self.unit))
     }
 
-    /// Returns whether the medians differ clearly in one direction, and most pairs in the other.
-    fn medians_contradict_pairs(&self) -> bool {
-        let paired = stats::median(self.runs.iter().map(|(a, b)| b - a)).unwrap_or(0.0);
-        self.a.zip(self.b).is_some_and(|(a, b)| (b - a) * paired < 0.0 && (b - a).abs() > 0.05 * a)
+    /// Formats the change from the first side to the second. A ratio with zero has no meaningful size.
+    pub fn change_words(&self) -> String {
+        match (self.a == Some(0.0), self.b == Some(0.0)) {
+            (true, false) => "up from zero".to_owned(),
+            (false, true) => "down to zero".to_owned(),
+            _ => units::change(self.comparison.median_ratio),
+        }
     }
 
-    /// Describes the finding in words that suit the unit. For example, memory is "smaller" rather than "faster".
-    pub fn words(&self) -> String {
-        let (good, bad) = match self.unit.as_str() {
-            "bytes" | "MB" => ("smaller", "larger"),
-            "s/GB" => ("cheaper", "costlier"),
-            "×" | "of 1" => ("better", "worse"),
-            _ => ("faster", "slower"),
-        };
-        let bounded = |word: &str| match self.at_least {
-            Some(factor) => format!("{word} (at least {} times)", units::significant(factor)),
-            None => word.to_string(),
-        };
+    /// Formats the ends of the change's interval, unless there is none or a zero makes them meaningless.
+    pub fn interval_words(&self) -> Option<String> {
+        let Comparison { low, high, has_interval, .. } = self.comparison;
+        let has_zero = self.a == Some(0.0) || self.b == Some(0.0);
 
-        match self.finding {
-            _ if self.no_verdict == Some(Reason::GeneratorLimited) => {
-                "no verdict: the load generator was the bottleneck".to_string()
-            }
-            _ if self.no_verdict == Some(Reason::ColdJvm) => {
-                "no verdict: a JVM was still warming up".to_string()
-            }
-            Finding::NoChange if self.no_verdict.is_some() => {
-                "no change found (noise leaves a gain open)".to_string()
-            }
-            _ if self.no_verdict.is_some() => "no verdict: noise leaves a loss open".to_string(),
-            Finding::Faster => bounded(good),
-            Finding::Slower | Finding::Failed => bounded(bad),
-            Finding::NoChange if self.medians_contradict_pairs() => {
-                "no change found (the runs vary: medians and pairs disagree)".to_string()
-            }
-            Finding::NoChange => match self.smallest_seen {
-                Some(seen) => format!("no change found (detection limit {})", units::percent(seen)),
-                None => "no change found".to_string(),
-            },
-            Finding::TooFewPairs => format!("no verdict: {} of {PAIRS_MIN} pairs", self.comparison.pairs),
+        (has_interval && !has_zero).then(|| format!("{} … {}", units::change(low), units::change(high)))
+    }
+
+    /// Formats the threshold, such as `10 %`.
+    pub fn threshold_words(&self) -> String {
+        if self.threshold == 0.0 {
+            return "0 %".to_owned();
+        }
+        format!("{} %", units::significant_trimmed(self.threshold * 100.0))
+    }
+
+    /// Whether the finding is undecided for lack of pairs.
+    pub fn awaits_pairs(&self) -> bool {
+        self.finding == Finding::Undecided && self.no_verdict.is_none()
+    }
+
+    /// If the finding is undecided, states why, or what would decide it.
+    pub fn why_undecided(&self) -> Option<String> {
+        if self.finding != Finding::Undecided {
+            return None;
+        }
+
+        Some(match (self.no_verdict, self.more_pairs) {
+            (Some(reason), _) => reason.words().to_owned(),
+            _ if !self.comparison.has_interval => format!("{} of {PAIRS_MIN} pairs", self.comparison.pairs),
+            (None, Some(more)) => format!("needs about {}", units::counted(more as u64, "more pair")),
+            (None, None) => "too close to the threshold for the spread of the runs".to_owned(),
+        })
+    }
+
+    /// States the finding, and what keeps it undecided.
+    pub fn words(&self) -> String {
+        match self.why_undecided() {
+            Some(why) => format!("{} ({why})", self.finding.word()),
+            None => self.finding.word().to_owned(),
         }
     }
 }

@@ -3,12 +3,12 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | [`stats`] | Median ratio, 95 % confidence interval and finding for paired values |
+//! | [`stats`] | The median ratio and its confidence interval |
+//! | [`threshold`] | The loss that matters for each metric |
 //! | `metric` | Comparable metrics: report path, unit and whether higher is better |
 //! | `metric_comparison` | The result for one metric |
 //! | [`runs`] | Loads one side's runs and merges their histograms |
 //! | `comparability` | Checks that runs are comparable and lists differing settings |
-//! | [`noise`] | Measures, stores and selects the noise floor (variation between identical runs) |
 //! | [`verdict`] | Builds `comparison.json` |
 //! | [`sentence`] | States its verdict |
 //! | [`saved_sweep`] | Reads `sweep.json` |
@@ -23,7 +23,6 @@
 //! - Metrics are compared as ratios within a pair of runs.
 //! - Histograms are merged; percentiles are never averaged.
 //! - Every excluded run or pair is reported.
-//! - Resampling uses a fixed seed, so the same runs always give the same verdict.
 
 pub mod capacity;
 pub mod common_rate;
@@ -31,30 +30,31 @@ pub mod comparability;
 pub mod import;
 pub mod metric;
 pub mod metric_comparison;
-pub mod noise;
 pub mod overlay;
 pub mod runs;
 pub mod saved_sweep;
 pub mod sentence;
 pub mod source;
 pub mod stats;
+pub mod threshold;
 pub mod trend;
 pub mod verdict;
-
-use std::path::{Path, PathBuf};
 
 use overlay::OverlayDocument;
 use runs::RunSet;
 use source::Source;
+use threshold::Thresholds;
 use verdict::{ComparisonDocument, VerdictOptions};
 
-use crate::assess::facts::deciding;
+use crate::assess::facts::deciding_between;
 
 /// Options for a comparison.
 #[derive(Debug, Clone, Default)]
 pub struct CompareOptions {
     /// The metrics that decide the verdict. If empty, the load [chooses them](crate::judge::deciding_metrics).
     pub metrics: Vec<String>,
+    /// The loss that matters.
+    pub thresholds: Thresholds,
     /// Whether to compare runs even if they are not comparable.
     pub force: bool,
     /// Whether the loads differ on purpose, because that difference is being measured.
@@ -77,16 +77,11 @@ pub enum CompareError {
     NoMetric(#[from] metric::UnknownMetric),
 }
 
-/// Compares two sets of runs. `stores` lists the directories to search for noise floors.
+/// Compares two sets of runs.
 ///
 /// # Errors
-/// Returns a [`CompareError`], or an error if a noise file cannot be read.
-pub fn compare_sets(
-    a: &RunSet,
-    b: &RunSet,
-    stores: &[PathBuf],
-    options: CompareOptions,
-) -> anyhow::Result<ComparisonDocument> {
+/// If a metric is unknown, or the runs are not comparable.
+pub fn compare_sets(a: &RunSet, b: &RunSet, options: CompareOptions) -> anyhow::Result<ComparisonDocument> {
     check_metrics(&options.metrics)?;
     let all: Vec<_> = a.runs.iter().chain(&b.runs).collect();
     let broken = comparability::broken(&all);
@@ -102,32 +97,22 @@ pub fn compare_sets(
     } else {
         unlike.iter().map(|why| format!("compared with --force although {why}")).chain(tolerated).collect()
     };
-    let first = &a.runs[0].document;
-    let file = noise::read_all(stores, &first.machine.hardware_id)?;
-    let noise = noise::chosen(file.as_ref(), first);
+
     let primary = if options.metrics.is_empty() {
-        deciding(all.iter().map(|run| &run.document))
+        deciding_between([a, b].map(|side| side.runs.iter().map(|run| &run.document)))
     } else {
         metric::canonical(&options.metrics)
     };
-    Ok(verdict::compare(
-        a,
-        b,
-        noise,
-        VerdictOptions { primary, warnings, command_line: options.command_line },
-    ))
+    let CompareOptions { thresholds, command_line, .. } = options;
+    Ok(verdict::compare(a, b, VerdictOptions { primary, thresholds, warnings, command_line }))
 }
 
-/// Compares any number of sources. Each source with enough comparable runs is also tested for a significant
-/// difference from the first source.
+/// Compares any number of sources. Each source with enough comparable runs also gets a verdict against the
+/// first source.
 ///
 /// # Errors
-/// If a metric is unknown, or a noise file cannot be read.
-pub fn compare_sources(
-    sources: &[Source],
-    stores: &[PathBuf],
-    options: &CompareOptions,
-) -> anyhow::Result<OverlayDocument> {
+/// If a metric is unknown.
+pub fn compare_sources(sources: &[Source], options: &CompareOptions) -> anyhow::Result<OverlayDocument> {
     fn testable(source: &Source) -> Option<&RunSet> {
         source.runs.as_ref().filter(|set| set.runs.len() >= stats::PAIRS_MIN)
     }
@@ -136,7 +121,7 @@ pub fn compare_sources(
     document.metrics = metric::canonical(&options.metrics);
     for (source, entry) in sources.iter().zip(&mut document.sources).skip(1) {
         let Some((baseline, candidate)) = testable(&sources[0]).zip(testable(source)) else { continue };
-        match compare_sets(baseline, candidate, stores, options.clone()) {
+        match compare_sets(baseline, candidate, options.clone()) {
             Ok(comparison) => {
                 entry.finding = Some(comparison.finding);
                 entry.verdict = Some(format!(
@@ -161,23 +146,4 @@ pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
         metric::resolve(name)?;
     }
     Ok(())
-}
-
-/// Computes the noise floor from a set of identical runs, saves it in `store` and returns it with its path. If
-/// `disturbed` is set, runs with CPU steal time are included.
-///
-/// # Errors
-/// If the runs are not comparable or too few, or the file cannot be written.
-pub fn keep_noise(
-    side: &RunSet,
-    store: &Path,
-    disturbed: bool,
-) -> anyhow::Result<(noise::NoiseEntry, PathBuf)> {
-    let unlike = comparability::mismatches(&side.runs.iter().collect::<Vec<_>>()).blocking;
-    if !unlike.is_empty() {
-        return Err(CompareError::Unlike(unlike).into());
-    }
-    let entry = noise::measured(side, disturbed)?;
-    let path = noise::keep(store, &side.runs[0].document.machine.hardware_id, entry.clone())?;
-    Ok((entry, path))
 }

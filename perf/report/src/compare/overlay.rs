@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::comparability;
 use super::source::{Distribution, LatencySummary, Operation, Source, SourceFacts};
-use super::stats::Finding;
 use crate::Run;
+use crate::judge::Finding;
 use crate::run::data::CheckVerdict;
 
 /// The maximum number of sources, which keeps the page below its size limit.
@@ -201,7 +201,7 @@ impl OverlayDocument {
 
     /// Whether any source is significantly slower than the baseline.
     pub fn regressed(&self) -> bool {
-        self.sources.iter().any(|entry| entry.finding == Some(Finding::Slower))
+        self.sources.iter().any(|entry| entry.finding == Some(Finding::Regression))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the comparison document from two sides. `--json` prints it, and the table and the HTML page are rendered
 //! from it.
 
+use std::cmp::Reverse;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
@@ -11,17 +12,17 @@ use text::exit;
 use super::comparability::{self, Difference};
 use super::metric::{self, LatencyMetric};
 use super::metric_comparison::MetricComparison;
-use super::noise::Noise;
 use super::runs::{self, RunSet};
-use super::stats::{Finding, PAIRS_MIN};
+use super::stats::PAIRS_MIN;
+use super::threshold::Thresholds;
 use crate::Run;
 use crate::assess::judgement::RunProblem;
-use crate::judge::{Figure, LimitVerdict, RunFacts};
+use crate::judge::{Figure, Finding, LimitVerdict, RunFacts};
 use crate::latency::figures::Percentiles;
 use crate::upgrade;
 
 /// Schema version of the comparison document.
-pub const COMPARISON_SCHEMA_VERSION: u32 = 1;
+pub const COMPARISON_SCHEMA_VERSION: u32 = 2;
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -46,11 +47,9 @@ pub struct ComparisonDocument {
     pub pairs: usize,
     /// Whether the two runs of each pair were consecutive.
     pub interleaved: bool,
-    /// The noise floors used for the verdict.
-    pub noise: Noise,
-    /// One row per metric that both sides have.
+    /// One row per metric that both sides have. The deciding metrics come first, led by the one that the load asks about.
     pub metrics: Vec<MetricComparison>,
-    /// The worst finding among the primary metrics. A candidate with a `failure` is never `faster` or `no_change`.
+    /// The worst finding among the primary metrics. A candidate with a `failure` never passes.
     pub finding: Finding,
     /// Why the candidate fails whatever its metrics show.
     pub failure: Option<CandidateFailure>,
@@ -156,6 +155,8 @@ pub struct MergedLatencies {
 pub struct VerdictOptions {
     /// Names of the metrics that decide the verdict. They must already be validated.
     pub primary: Vec<String>,
+    /// The loss that matters.
+    pub thresholds: Thresholds,
     /// Warnings about the comparability of the runs.
     pub warnings: Vec<String>,
     /// The command line that reproduces the comparison.
@@ -163,21 +164,18 @@ pub struct VerdictOptions {
 }
 
 /// Compares two sides, pairing their runs in chronological order.
-pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) -> ComparisonDocument {
+pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDocument {
     let mut pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
     if excludes_partial_runs(a, b) {
         pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
     }
-    let metrics = compare_metrics(&pairs, &noise, &choices.primary);
+    let metrics = compare_metrics(&pairs, &choices);
 
     let failure = CandidateFailure::of(a, b, pairs.len());
-    let finding = match (worst(&choices.primary, &metrics), failure.as_ref().map(|failure| failure.exit_code))
-    {
-        (finding, None) => finding,
-        (_, Some(exit::SLO)) => Finding::Failed,
-        (Finding::Slower, _) | (_, Some(exit::REGRESSION)) => Finding::Slower,
-        _ => Finding::TooFewPairs,
+    let finding_of = |name: &String| {
+        metrics.iter().find(|row| row.metric == *name).map_or(Finding::Undecided, |row| row.finding)
     };
+    let finding = overall(choices.primary.iter().map(finding_of), failure.as_ref());
 
     let first = &a.runs[0].document;
     ComparisonDocument {
@@ -194,7 +192,6 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
         differences: comparability::differences(&a.runs, &b.runs),
         a: side(a),
         b: side(b),
-        noise,
         metrics,
         command_line: choices.command_line,
     }
@@ -206,7 +203,8 @@ fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
     a.runs.len().min(b.runs.len()) >= PAIRS_MIN
 }
 
-fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) -> Vec<MetricComparison> {
+fn compare_metrics(pairs: &[(&Run, &Run)], choices: &VerdictOptions) -> Vec<MetricComparison> {
+    let primary = &choices.primary;
     let reports: Vec<_> = pairs
         .iter()
         .map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document), run.document.facts())))
@@ -223,26 +221,26 @@ fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) ->
         };
         let figures: Vec<_> = reports.iter().filter_map(|[a, b]| figure(a).zip(figure(b))).collect();
 
-        let floor = noise.floors.get(latency.and_then(LatencyMetric::noise_metric).unwrap_or(&name));
-        let compared = MetricComparison::change(&name, &spec, &figures, floor.copied())?;
+        let compared = MetricComparison::change(&name, &spec, &figures, choices.thresholds.of(&spec.path))?;
         Some(MetricComparison { primary: primary.contains(&name), ..compared })
     });
-    rows.collect()
+
+    let mut rows: Vec<MetricComparison> = rows.collect();
+    rows.sort_by_key(|row| primary.iter().position(|name| *name == row.metric).unwrap_or(primary.len()));
+    rows
 }
 
-/// Returns the worst finding among the primary metrics. A regression is worst, followed by too few pairs or a missing
-/// metric.
-fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
-    let rank = |finding: &Finding| match finding {
-        Finding::Slower | Finding::Failed => 0,
-        Finding::TooFewPairs => 1,
-        Finding::Faster => 2,
-        Finding::NoChange => 3,
-    };
-    let of = |name: &String| {
-        rows.iter().find(|row| row.metric == *name).map_or(Finding::TooFewPairs, |row| row.finding)
-    };
-    primary.iter().map(of).min_by_key(rank).unwrap_or(Finding::TooFewPairs)
+/// Combines the findings of the deciding metrics with the candidate's failure.
+pub(crate) fn overall(
+    deciding: impl Iterator<Item = Finding>,
+    failure: Option<&CandidateFailure>,
+) -> Finding {
+    let of_failure = failure.map_or(Finding::Pass, |failure| match failure.exit_code {
+        exit::SLO => Finding::SloViolated,
+        exit::REGRESSION => Finding::Regression,
+        _ => Finding::Undecided,
+    });
+    Finding::worst(deciding).max(of_failure)
 }
 
 /// Returns whether the two runs of every pair were consecutive.
@@ -331,21 +329,30 @@ impl ComparisonDocument {
         self.metrics.iter().filter(|row| row.primary)
     }
 
-    /// Returns the exit code: 10 for a regression, 99 for an unmet SLO, 6 if there is no verdict, and 0 otherwise.
+    /// Returns the deciding metric that explains the verdict. Among undecided ones, it is the furthest from a decision.
+    pub fn headline(&self) -> Option<&MetricComparison> {
+        let missing_pairs = |row: &MetricComparison| match row.finding {
+            Finding::Undecided => row.more_pairs.unwrap_or(usize::MAX),
+            _ => 0,
+        };
+        self.primary().min_by_key(|row| Reverse((row.finding, missing_pairs(row))))
+    }
+
+    /// Whether the verdict is undecided, and more pairs could decide it.
+    pub fn awaits_pairs(&self) -> bool {
+        self.finding == Finding::Undecided && self.primary().any(MetricComparison::awaits_pairs)
+    }
+
+    /// Returns the exit code of the finding.
     pub fn exit_code(&self) -> u8 {
-        match self.finding {
-            Finding::Slower => exit::REGRESSION,
-            Finding::TooFewPairs => exit::INVALID,
-            Finding::Failed => exit::SLO,
-            Finding::Faster | Finding::NoChange => 0,
-        }
+        self.finding.exit_code()
     }
 }
 
 /// Reads a `comparison.json`.
 ///
 /// # Errors
-/// If the file is missing or invalid, or has a different schema version.
+/// If the file is missing or invalid, or has an unknown schema version.
 pub fn read(file: &Path) -> anyhow::Result<ComparisonDocument> {
     let json = text::input::read(file, FILE_BYTES_MAX)?;
     let document: ComparisonDocument = upgrade::parse(json.as_bytes(), upgrade::complete_comparison)
@@ -353,7 +360,7 @@ pub fn read(file: &Path) -> anyhow::Result<ComparisonDocument> {
 
     let version = document.schema_version;
     ensure!(
-        version == COMPARISON_SCHEMA_VERSION,
+        (1..=COMPARISON_SCHEMA_VERSION).contains(&version),
         "{} has unsupported schema version {version}",
         file.display()
     );

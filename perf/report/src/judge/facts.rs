@@ -30,8 +30,25 @@ pub enum Reason {
     ColdJvm,
     /// The load generator was the bottleneck.
     GeneratorLimited,
-    /// CPU steal time or late sends may have worsened the figure.
-    Noise,
+}
+
+impl Reason {
+    /// States the condition as a clause.
+    pub fn words(self) -> &'static str {
+        match self {
+            Reason::DataCheckFailed => "a data check failed",
+            Reason::TooFewSamples => "the runs have too few samples",
+            Reason::Saturated => "a broker was saturated",
+            Reason::OwnRate => "each side ran at its own rate",
+            Reason::MissedRate => "a side missed the planned rate",
+            Reason::ReplicasBehind => "replicas fell behind",
+            Reason::ConsumersBehind => "consumers fell behind",
+            Reason::WithinClockError => "the latency is within the clock error",
+            Reason::Invalid => "too many runs were invalid",
+            Reason::ColdJvm => "a JVM was still warming up",
+            Reason::GeneratorLimited => "the load generator was the bottleneck",
+        }
+    }
 }
 
 /// How the load chose its rate.
@@ -92,13 +109,19 @@ impl RunFacts {
     }
 }
 
-/// Returns the names of the metrics that decide between these runs. The first is the one to show.
+/// Whether most of these runs or pairs have a condition. One odd run among several never makes it usual.
+pub(super) fn is_usual<T>(all: &[T], applies: impl Fn(&T) -> bool) -> bool {
+    2 * all.iter().filter(|one| applies(one)).count() > all.len()
+}
+
+/// Returns the names of the metrics that decide between these sides, each given by its runs. The first is the one to
+/// show. A condition counts only if most runs of a side have it.
 ///
-/// At a fixed rate that every run reaches, throughput reflects only the schedule. In a closed loop, latency reflects
-/// only the queue that the load itself keeps.
-pub fn deciding_metrics(runs: &[RunFacts]) -> Vec<&'static str> {
-    let any = |applies: &dyn Fn(&RunFacts) -> bool| runs.iter().any(applies);
-    let all = |applies: &dyn Fn(&RunFacts) -> bool| runs.iter().all(applies);
+/// At a fixed rate that every side reaches, throughput mostly reflects the schedule, so it comes last. In a closed
+/// loop, latency reflects only the queue that the load itself keeps.
+pub fn deciding_metrics(sides: &[Vec<RunFacts>]) -> Vec<&'static str> {
+    let any = |applies: &dyn Fn(&RunFacts) -> bool| sides.iter().any(|runs| is_usual(runs, applies));
+    let all = |applies: &dyn Fn(&RunFacts) -> bool| !any(&|run| !applies(run));
     if all(&|run| run.load == LoadShape::ReadOnly) {
         return vec!["throughput_read"];
     }
@@ -106,14 +129,19 @@ pub fn deciding_metrics(runs: &[RunFacts]) -> Vec<&'static str> {
     // Faster producers are no gain if the consumers do not read their records.
     let consumers_lag = any(&|run| run.has(Reason::ConsumersBehind));
     let delivered = if consumers_lag { "throughput_read" } else { "throughput" };
-    let is_rate_fixed = all(&|run| run.load == LoadShape::FixedRate && !run.has(Reason::MissedRate));
+    let is_rate_fixed =
+        all(&|run| run.load == LoadShape::FixedRate && !run.has(Reason::MissedRate)) && !consumers_lag;
     let is_open_loop = !any(&|run| run.load == LoadShape::ClosedLoop);
+    let has_end_to_end = is_open_loop && all(&|run| run.has_end_to_end);
 
     let metrics = [
-        (delivered, !is_rate_fixed || consumers_lag),
+        (delivered, !is_rate_fixed),
         ("produce_p99", is_open_loop),
-        ("end_to_end_p99", is_open_loop && all(&|run| run.has_end_to_end)),
+        ("produce_p50", is_open_loop),
+        ("end_to_end_p99", has_end_to_end),
+        ("end_to_end_p50", has_end_to_end),
         ("catch_up", all(&|run| run.drains)),
+        (delivered, is_rate_fixed),
     ];
     metrics.into_iter().filter_map(|(name, decides)| decides.then_some(name)).collect()
 }

@@ -157,20 +157,12 @@ impl Figure {
             _ => figure.low = measurement.low_us(measured * unit_us, noise) / unit_us,
         }
 
-        if !noise.is_none() {
-            figure.reasons.insert(Reason::Noise);
-        }
         if kind == FigureKind::EndToEnd
             && facts.clock_error_us.is_some_and(|error_us| measured * unit_us <= error_us)
         {
             figure.reasons.insert(Reason::WithinClockError);
         }
         figure
-    }
-
-    /// The bound on the figure's better side, or its value if it is exact.
-    pub fn best(&self) -> f64 {
-        if self.value == Some(self.low) { self.high } else { self.low }
     }
 
     /// Whether this reason qualifies the figure.

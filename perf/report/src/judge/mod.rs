@@ -6,15 +6,19 @@
 //! | `figure` | Turns a measurement into a figure, with its bounds and reasons |
 //! | `unit` | The unit of a metric |
 //! | `limit` | Compares a figure with an SLO |
-//! | `comparison` | Compares the figures of paired runs |
+//! | `rule` | Decides between pass, regression and undecided, and when a live comparison stops |
+//! | `comparison` | Applies the rule to the figures of paired runs |
 //!
 //! Noise and a saturated load generator can only make a broker look worse, so they widen a figure's bounds towards
-//! the better side. A verdict holds only if it holds at both bounds.
+//! the better side. A verdict on an SLO holds only if it holds at both bounds.
 
 mod comparison;
 mod facts;
 mod figure;
 mod limit;
+mod rule;
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;
 mod unit;
@@ -24,4 +28,5 @@ pub use facts::{LoadShape, Noise, Reason, RunFacts, deciding_metrics};
 pub(crate) use figure::LATE_REACH;
 pub use figure::{Distribution, Figure, FigureKind, Measurement};
 pub use limit::{Limit, LimitVerdict};
+pub use rule::{Finding, PAIRS_LIMIT_DEFAULT, PAIRS_MAX, adds_pair, decide, more_pairs};
 pub use unit::MetricUnit;

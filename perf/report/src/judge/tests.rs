@@ -3,7 +3,7 @@
 use load::random::Random;
 
 use super::*;
-use crate::compare::stats::{BetterDirection, Finding, PAIRS_MIN};
+use crate::compare::stats::{BetterDirection, PAIRS_MIN};
 
 const SEEDS: u64 = 60;
 
@@ -63,11 +63,7 @@ fn add_noise(pairs: &mut [[Sample; 2]], random: &mut Random) {
 
 fn compare(pairs: &[[Sample; 2]], better: BetterDirection) -> FigureComparison {
     let figures: Vec<_> = pairs.iter().map(|[first, second]| (first.figure(), second.figure())).collect();
-    compare_figures(&figures, better, 0.02)
-}
-
-fn passes(comparison: &FigureComparison) -> bool {
-    matches!(comparison.finding(), Finding::Faster | Finding::NoChange)
+    compare_figures(&figures, better, 0.1)
 }
 
 fn cases() -> impl Iterator<Item = (u64, Random, &'static str, BetterDirection)> {
@@ -76,78 +72,16 @@ fn cases() -> impl Iterator<Item = (u64, Random, &'static str, BetterDirection)>
 }
 
 #[test]
-fn swapping_the_sides_reverses_the_verdict() {
-    let mut seen = Vec::new();
+fn the_measured_pairs_decide_whatever_noise_the_runs_report() {
     for (seed, mut random, path, better) in cases() {
-        let ratio = [0.2, 0.8, 1.0, 1.3, 5.0][random.below(5) as usize];
-        let mut pairs = pairs(path, ratio, &mut random);
-        add_noise(&mut pairs, &mut random);
-        let forward = compare(&pairs, better);
-        pairs.iter_mut().for_each(|pair| pair.reverse());
-        let backward = compare(&pairs, better);
-
-        let reversed = match forward.measured {
-            Finding::Faster => Finding::Slower,
-            Finding::Slower => Finding::Faster,
-            other => other,
-        };
-        assert_eq!(
-            (backward.measured, backward.no_verdict, backward.no_factor),
-            (reversed, forward.no_verdict, forward.no_factor),
-            "seed {seed}"
-        );
-        assert!(
-            (forward.at_least.unwrap_or(1.0) / backward.at_least.unwrap_or(1.0) - 1.0).abs() < 1e-9,
-            "seed {seed}"
-        );
-        seen.push((forward.finding(), forward.no_verdict));
-    }
-
-    for outcome in
-        [(Finding::Faster, None), (Finding::Slower, None), (Finding::TooFewPairs, Some(Reason::Noise))]
-    {
-        assert!(seen.contains(&outcome), "{outcome:?} never occurred");
-    }
-}
-
-#[test]
-fn a_clearly_worse_candidate_never_passes_however_much_noise_is_added() {
-    for (seed, mut random, path, better) in cases() {
-        let worse = between(&mut random, 1.3, 8.0);
+        let worse = between(&mut random, 3.0, 8.0);
         let mut pairs =
             pairs(path, if better == BetterDirection::Lower { worse } else { worse.recip() }, &mut random);
-        assert_eq!(compare(&pairs, better).finding(), Finding::Slower, "seed {seed}");
+        add_noise(&mut pairs, &mut random);
+        assert_eq!(compare(&pairs, better).finding, Finding::Regression, "seed {seed}");
 
-        let mut at_least = f64::INFINITY;
-        for _ in 0..2 {
-            add_noise(&mut pairs, &mut random);
-            let found = compare(&pairs, better);
-            assert!(!passes(&found), "seed {seed}");
-            assert!(found.at_least.unwrap_or(1.0) <= at_least, "seed {seed}");
-            at_least = found.at_least.unwrap_or(at_least);
-        }
-    }
-}
-
-#[test]
-fn noise_that_worsens_the_baseline_does_not_let_a_worse_candidate_pass() {
-    for (seed, mut random, path, better) in cases() {
-        let is_latency = better == BetterDirection::Lower;
-        let mut pairs = pairs(path, if is_latency { 3.0 } else { 1.0 / 3.0 }, &mut random);
-
-        // The baseline measures about as bad as the candidate, or far worse.
-        let slowdown = [3.0, 9.0][random.below(2) as usize];
-        for [Sample(facts, measurement), _] in &mut pairs {
-            let value = measurement.value.unwrap();
-            if is_latency {
-                measurement.value = Some(value * slowdown);
-                (facts.noise.late_share, facts.noise.delay_max_us) = (0.2, Some(value * (slowdown - 1.0)));
-            } else {
-                (measurement.value, facts.noise.stalled_share) =
-                    (Some(value / slowdown), 1.0 - 1.0 / slowdown);
-            }
-        }
-        assert!(!passes(&compare(&pairs, better)), "seed {seed}");
+        pairs.iter_mut().for_each(|pair| pair.reverse());
+        assert_eq!(compare(&pairs, better).finding, Finding::Improvement, "seed {seed}");
     }
 }
 
@@ -185,15 +119,15 @@ fn figures_that_the_generator_limited_give_no_verdict() {
     for (seed, mut random, path, better) in cases() {
         let ratio = [0.2, 1.0, 5.0][random.below(3) as usize];
         let mut pairs = pairs(path, ratio, &mut random);
-        let (side, limited) = (random.below(2) as usize, pairs.len().div_ceil(2));
+        let (side, limited) = (random.below(2) as usize, pairs.len() / 2 + 1);
         for pair in &mut pairs[..limited] {
             pair[side].0.conditions.insert(Reason::GeneratorLimited);
         }
 
         let found = compare(&pairs, better);
         assert_eq!(
-            (found.finding(), found.no_factor),
-            (Finding::TooFewPairs, Some(Reason::GeneratorLimited)),
+            (found.finding, found.not_comparable),
+            (Finding::Undecided, Some(Reason::GeneratorLimited)),
             "seed {seed}"
         );
         let unreachable =
@@ -202,42 +136,56 @@ fn figures_that_the_generator_limited_give_no_verdict() {
     }
 }
 
-#[test]
-fn noisy_runs_give_the_factor_that_their_bounds_guarantee() {
-    let mut random = Random::new(1);
-    let mut pairs = pairs("produce.response_us.p99", 0.2, &mut random);
-    for [baseline, _] in &mut pairs {
-        baseline.0.noise.stalled_share = 0.1;
-    }
-
-    // Without its slowest tenth, the baseline's p99 is still its median: 0.6 of the measured value.
-    let found = compare(&pairs, BetterDirection::Lower);
-    assert_eq!((found.finding(), found.no_factor), (Finding::Faster, None));
-    assert!((found.at_least.unwrap() * found.ratio.median_ratio - 0.6).abs() < 1e-9, "{found:?}");
-}
-
-#[test]
-fn the_load_chooses_the_deciding_metrics() {
-    let run = |load, conditions: &[Reason]| RunFacts {
+fn run(load: LoadShape, conditions: &[Reason]) -> RunFacts {
+    RunFacts {
         load,
         has_end_to_end: true,
         conditions: conditions.iter().copied().collect(),
         ..RunFacts::default()
-    };
-    let (fixed, closed) = (run(LoadShape::FixedRate, &[]), run(LoadShape::ClosedLoop, &[]));
+    }
+}
+
+#[test]
+fn the_load_chooses_the_deciding_metrics() {
+    let fixed = run(LoadShape::FixedRate, &[]);
+    let closed = run(LoadShape::ClosedLoop, &[]);
+    let latencies = "produce_p99 produce_p50 end_to_end_p99 end_to_end_p50";
 
     for (second, first, expected) in [
-        (fixed.clone(), &fixed, &["produce_p99", "end_to_end_p99"][..]),
-        (RunFacts { has_end_to_end: false, ..fixed.clone() }, &fixed, &["produce_p99"]),
+        (fixed.clone(), &fixed, format!("{latencies} throughput")),
         (
-            run(LoadShape::FixedRate, &[Reason::MissedRate]),
+            RunFacts { has_end_to_end: false, ..fixed.clone() },
             &fixed,
-            &["throughput", "produce_p99", "end_to_end_p99"],
+            "produce_p99 produce_p50 throughput".into(),
         ),
-        (closed.clone(), &closed, &["throughput"]),
-        (closed.clone(), &fixed, &["throughput"]),
-        (run(LoadShape::ClosedLoop, &[Reason::ConsumersBehind]), &closed, &["throughput_read"]),
+        (run(LoadShape::FixedRate, &[Reason::MissedRate]), &fixed, format!("throughput {latencies}")),
+        (closed.clone(), &closed, "throughput".into()),
+        (closed.clone(), &fixed, "throughput".into()),
+        (run(LoadShape::ClosedLoop, &[Reason::ConsumersBehind]), &closed, "throughput_read".into()),
     ] {
-        assert_eq!(deciding_metrics(&[first.clone(), second]), expected);
+        assert_eq!(deciding_metrics(&[vec![first.clone()], vec![second]]).join(" "), expected);
+    }
+}
+
+#[test]
+fn one_odd_run_does_not_change_the_deciding_metrics() {
+    let fixed = run(LoadShape::FixedRate, &[]);
+    let odd_runs = [
+        run(LoadShape::FixedRate, &[Reason::MissedRate]),
+        run(LoadShape::FixedRate, &[Reason::ConsumersBehind]),
+        RunFacts { has_end_to_end: false, ..fixed.clone() },
+    ];
+
+    for odd in odd_runs {
+        for count in 2..8 {
+            let mut sides = [vec![fixed.clone(); count], vec![fixed.clone(); count]];
+            let usual = deciding_metrics(&sides);
+
+            sides[count % 2][0] = odd.clone();
+            assert_eq!(deciding_metrics(&sides), usual, "{odd:?} among {count}");
+
+            sides[count % 2][..=count / 2].fill(odd.clone());
+            assert_ne!(deciding_metrics(&sides), usual, "{odd:?} in most of {count}");
+        }
     }
 }

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use text::units;
 
 use crate::broker::warm_up::{WINDOW_STEPS, is_cold_jvm};
-use crate::compare::metric_comparison::{MetricComparison, RatioKind};
-use crate::compare::stats::{BetterDirection, Comparison, Finding};
+use crate::compare::metric_comparison::MetricComparison;
+use crate::compare::stats::{BetterDirection, Comparison};
 use crate::host::health::{DiskIdleWait, warnings_of};
-use crate::judge::{Reason, RunFacts};
+use crate::judge::{Finding, Reason, RunFacts};
 use crate::run::data::{MachineFingerprint, WarmUpFacts};
 use crate::run::document::RunReport;
 
@@ -20,7 +20,7 @@ pub use crate::host::health::HostHealth;
 use crate::upgrade;
 
 /// Schema version of `versus.json`. It is incremented when a documented key is removed or changes its meaning.
-pub const SCHEMA_VERSION: u32 = 1;
+pub const SCHEMA_VERSION: u32 = 2;
 
 /// The verdict of a run without a report.
 pub const FAILED: &str = "failed";
@@ -382,15 +382,15 @@ pub struct ResultDocument {
     /// The factor by which Ringlog is better: `ours / theirs` if higher is better, and `theirs / ours` otherwise.
     pub times_better: Comparison,
     /// Why `times_better` must not be quoted. Tables and pages then omit it.
-    pub no_factor: Option<String>,
-    /// The verdict on Ringlog.
+    pub not_comparable: Option<Reason>,
+    /// The largest acceptable loss of Ringlog, as a fraction of the other side's value.
+    pub threshold: f64,
+    /// The verdict on Ringlog, with the other side as the baseline.
     pub finding: Finding,
     /// Why the measured difference is no verdict.
     pub no_verdict: Option<Reason>,
-    /// The reason that `no_factor` describes.
-    pub no_factor_reason: Option<Reason>,
-    /// The factor by which the better side is at least better, if noise or the load generator qualifies `times_better`.
-    pub at_least: Option<f64>,
+    /// If the finding is undecided, about how many more pairs would decide it.
+    pub more_pairs: Option<usize>,
     /// The range and marks of Ringlog's runs.
     pub ours_runs: RunsSummary,
     /// The range and marks of the other side's runs.
@@ -398,11 +398,6 @@ pub struct ResultDocument {
 }
 
 impl ResultDocument {
-    /// States the factor that holds despite noise or a saturated load generator, such as `at least 3 times better`.
-    pub fn bound(&self) -> Option<String> {
-        Some(RatioKind::TimesBetter.bound(self.at_least?, self.times_better.median_ratio))
-    }
-
     /// Returns each side's median and the summary of its runs, with Ringlog's first.
     pub fn sides(&self) -> [(Option<f64>, &RunsSummary); 2] {
         [(self.ours, &self.ours_runs), (self.theirs, &self.theirs_runs)]
@@ -449,14 +444,10 @@ impl RowDocument {
                 a: result.ours,
                 b: result.theirs,
                 comparison: result.times_better,
-                noise_floor: None,
-                smallest_seen: result
-                    .times_better
-                    .is_enough()
-                    .then(|| result.times_better.smallest_seen(0.0)),
+                threshold: result.threshold,
                 finding: result.finding,
                 no_verdict: result.no_verdict,
-                at_least: result.at_least,
+                more_pairs: result.more_pairs,
                 runs: runs.collect(),
             }
         };
@@ -494,14 +485,14 @@ pub fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
 /// Reads `versus.json` from `dir`.
 ///
 /// # Errors
-/// If the file is missing or invalid, or has a different schema version.
+/// If the file is missing or invalid, or has an unknown schema version.
 pub fn read(dir: &Path) -> anyhow::Result<VersusReport> {
     let path = dir.join("versus.json");
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let document: VersusReport = upgrade::parse(text.as_bytes(), upgrade::complete_versus)
         .with_context(|| path.display().to_string())?;
     anyhow::ensure!(
-        document.schema_version == SCHEMA_VERSION,
+        (1..=SCHEMA_VERSION).contains(&document.schema_version),
         "{} has schema version {}; this program reads {SCHEMA_VERSION}",
         path.display(),
         document.schema_version

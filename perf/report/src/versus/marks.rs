@@ -9,7 +9,7 @@ use crate::run::data::DurabilityMode;
 /// What a mark is rendered from.
 #[derive(Clone, Copy)]
 enum MarkedBy {
-    /// A reason that also decides about factors.
+    /// A reason that also decides whether figures are comparable.
     Reason(Reason),
     /// A condition that only informs the reader.
     Condition(fn(&SlotDocument) -> bool),
@@ -50,7 +50,7 @@ const MARKS: [Mark; 21] = [
         SATURATED,
         MarkedBy::Reason(Reason::Saturated),
         "The broker missed the planned rate, kept or drained a queue from the warm-up, or used nearly all of its CPU \
-         time. Its latency measures a queue, so it gets no factor.",
+         time. Its latency measures a queue, so it is not comparable.",
     ),
     (
         "disk limit",
@@ -76,12 +76,12 @@ const MARKS: [Mark; 21] = [
     (
         "replicas behind",
         MarkedBy::Reason(Reason::ReplicasBehind),
-        "Followers left the ISR or lagged increasingly, so latency and CPU time get no factor.",
+        "Followers left the ISR or lagged increasingly, so latency and CPU time are not comparable.",
     ),
     (
         "consumers behind",
         MarkedBy::Reason(Reason::ConsumersBehind),
-        "The consumers' backlog grew, so latency and CPU time get no factor.",
+        "The consumers' backlog grew, so latency and CPU time are not comparable.",
     ),
     (
         ENDED_EARLY,
@@ -119,9 +119,9 @@ const MARKS: [Mark; 21] = [
         "The ISR, the journal backlog or a host could not be observed, so another mark may be missing.",
     ),
     (
-        "disturbed",
+        "noisy",
         MarkedBy::Condition(|slot| slot.conditions.only_disturbed),
-        "The run was noisy: CPU steal time or late sends may have worsened its figure.",
+        "CPU steal time or late sends may have worsened the run's figure.",
     ),
     (
         "invalid",
@@ -129,24 +129,6 @@ const MARKS: [Mark; 21] = [
         "The run's report gives the reason, such as a missed rate or failed requests.",
     ),
 ];
-
-/// Returns the released wording of `no_factor`.
-pub fn no_factor(reason: Reason) -> &'static str {
-    match reason {
-        Reason::DataCheckFailed => "a data check failed",
-        Reason::TooFewSamples => "the runs have too few samples",
-        Reason::Saturated => "a run was saturated",
-        Reason::OwnRate => "each side ran at its own rate",
-        Reason::MissedRate => "a run missed the planned rate",
-        Reason::ReplicasBehind => "replicas fell behind",
-        Reason::ConsumersBehind => "consumers fell behind",
-        Reason::WithinClockError => "the latency is within the clock error",
-        Reason::Invalid => "too many runs were invalid",
-        Reason::ColdJvm => "a JVM was still warming up",
-        Reason::GeneratorLimited => "the load generator was the bottleneck",
-        Reason::Noise => "noise can explain the difference",
-    }
-}
 
 /// Returns the marks for one figure of one side's runs.
 pub fn of(runs: &[&SlotDocument], is_latency: bool) -> Vec<String> {

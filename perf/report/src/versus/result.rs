@@ -3,7 +3,8 @@
 use super::document::{FAILED, ResultDocument, RunsSummary, Side, SlotDocument, pairs};
 use super::marks;
 use crate::compare::metric::MetricSpec;
-use crate::compare::stats::{self, BetterDirection};
+use crate::compare::stats::{self, BetterDirection, Comparison};
+use crate::compare::threshold::Thresholds;
 use crate::judge::{Figure, FigureKind, Measurement, Reason, compare_figures};
 
 /// Judges one metric of one run.
@@ -17,7 +18,12 @@ fn figure_of(slot: &SlotDocument, name: &str, spec: &MetricSpec) -> Figure {
 }
 
 /// Compares one metric over all pairs.
-pub fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
+pub fn result(
+    name: &str,
+    figure: &MetricSpec,
+    slots: &[SlotDocument],
+    thresholds: &Thresholds,
+) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
     let side = |side| stats::median(slots.iter().filter(|slot| slot.side == side).filter_map(of));
     let is_latency = FigureKind::of(&figure.path).is_latency();
@@ -29,21 +35,17 @@ pub fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> Result
         RunsSummary { range, marks: marks::of(&runs, is_latency) }
     };
 
-    // The order makes a ratio above 1 mean that Ringlog is better.
     let figures: Vec<(Figure, Figure)> = pairs(slots)
-        .map(|(ours, theirs)| {
-            let (ours, theirs) = (figure_of(ours, name, figure), figure_of(theirs, name, figure));
-            if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
-        })
+        .map(|(ours, theirs)| (figure_of(theirs, name, figure), figure_of(ours, name, figure)))
         .collect();
-    let compared = compare_figures(&figures, BetterDirection::Higher, 0.0);
+    let threshold = thresholds.of(&figure.path);
+    let compared = compare_figures(&figures, figure.better, threshold);
 
     let lacks_samples = |side| {
         let mut runs = slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED).peekable();
         is_latency && runs.peek().is_some() && runs.all(|slot| of(slot).is_none())
     };
     let too_few = (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)).then_some(Reason::TooFewSamples);
-    let no_factor = compared.no_factor.into_iter().chain(too_few).min();
 
     ResultDocument {
         figure: name.to_string(),
@@ -52,13 +54,21 @@ pub fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> Result
         better: figure.better,
         ours: side(Side::Ours),
         theirs: side(Side::Theirs),
-        times_better: compared.ratio,
-        no_factor: no_factor.map(|reason| marks::no_factor(reason).to_string()),
-        finding: compared.finding(),
+        times_better: times_better(compared.ratio, figure.better),
+        not_comparable: compared.not_comparable.into_iter().chain(too_few).min(),
+        threshold,
+        finding: compared.finding,
         no_verdict: compared.no_verdict,
-        no_factor_reason: no_factor,
-        at_least: compared.at_least,
+        more_pairs: compared.more_pairs,
         ours_runs: summary(Side::Ours),
         theirs_runs: summary(Side::Theirs),
+    }
+}
+
+/// Converts the ratio of Ringlog to the other side, so that more than 1 means that Ringlog is better.
+pub(crate) fn times_better(ratio: Comparison, better: BetterDirection) -> Comparison {
+    match better {
+        BetterDirection::Higher => ratio,
+        BetterDirection::Lower => ratio.inverted(),
     }
 }

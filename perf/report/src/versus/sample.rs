@@ -13,6 +13,7 @@ use crate::Run;
 use crate::broker::backlog::BacklogGrowth;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::BetterDirection;
+use crate::compare::threshold::Thresholds;
 use crate::host::health::DiskIdleWait;
 use crate::run::data::{WarmEnd, WarmUpFacts, WarmWindowFacts};
 use crate::sample::hosts;
@@ -128,7 +129,7 @@ fn compared(slots: &[SlotDocument]) -> [ResultDocument; 2] {
     metrics.map(|(name, unit, better, path)| {
         let (label, unit) = (name.to_string(), unit.to_string());
         let figure = MetricSpec { label, unit, better, path: path.to_string(), over: None, scale: 1.0 };
-        result(name, &figure, slots)
+        result(name, &figure, slots, &Thresholds::default())
     })
 }
 

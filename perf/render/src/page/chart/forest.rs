@@ -1,5 +1,5 @@
-//! Draws a forest plot of ratios on a logarithmic axis. Each row shows the median as a dot, the 95 % interval as a
-//! line, each pair as a tick, and the noise floor as a shaded band around 1.
+//! Draws a forest plot of ratios on a logarithmic axis. Each row shows the median as a dot, the confidence interval
+//! as a line, each pair as a tick, and the acceptable loss as a shaded band next to 1.
 
 use maud::{Markup, html};
 use report::compare::metric_comparison::RatioKind;
@@ -32,12 +32,10 @@ pub(crate) struct Ratio {
     pub(crate) comparison: Comparison,
     /// Ratio of each pair.
     pub(crate) pairs: Vec<f64>,
-    /// The noise floor, as a fraction.
-    pub(crate) noise: Option<f64>,
+    /// The ratio at the threshold, if the row decides the verdict.
+    pub(crate) limit: Option<f64>,
     /// Whether this is a primary metric, which is emphasized.
     pub(crate) primary: bool,
-    /// The factor that holds despite noise. It replaces the interval.
-    pub(crate) bound: Option<String>,
 }
 
 /// Draws `rows`, followed by the names and texts in `without_factor`. The markup is empty if `rows` is empty.
@@ -49,14 +47,16 @@ pub(crate) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: Ra
     let reach = |pick: fn(f64, f64) -> f64| {
         rows.iter()
             .flat_map(|row| {
-                [row.comparison.low, row.comparison.high].into_iter().chain(row.pairs.iter().copied())
+                [row.comparison.low, row.comparison.high]
+                    .into_iter()
+                    .chain(row.pairs.iter().copied())
+                    .chain(row.limit)
             })
             .filter(|ratio| ratio.is_finite() && *ratio > 0.0)
             .map(f64::ln)
             .fold(0.0, pick)
     };
-    let noise = rows.iter().filter_map(|row| row.noise).fold(REACH_MIN, f64::max).ln_1p();
-    let (low, high) = (reach(f64::min).min(-noise) * 1.08, reach(f64::max).max(noise) * 1.08);
+    let (low, high) = (reach(f64::min).min(-REACH_MIN) * 1.08, reach(f64::max).max(REACH_MIN) * 1.08);
     let range = (low.exp(), high.exp());
     let across = Scale::logarithmic(range, (LEFT, RIGHT));
     let band = Band { top: TOP, bottom: TOP + ROW * (rows.len() + without_factor.len()) as f64 };
@@ -80,9 +80,7 @@ pub(crate) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: Ra
 fn draw(row: &Ratio, says: RatioKind, across: Scale, y: f64) -> Markup {
     let Ratio { class, comparison, .. } = row;
     let median = across.at(comparison.median_ratio);
-    let interval = if let Some(bound) = &row.bound {
-        bound.clone()
-    } else if comparison.is_enough() {
+    let interval = if comparison.has_interval {
         format!("{} … {}", says.words(comparison.low), says.words(comparison.high))
     } else if says.shows_range(comparison) {
         format!("range {} … {}", says.words(comparison.low), says.words(comparison.high))
@@ -91,20 +89,20 @@ fn draw(row: &Ratio, says: RatioKind, across: Scale, y: f64) -> Markup {
     };
 
     html! {
-        @if let Some(noise) = row.noise.filter(|noise| *noise > 0.0) {
-            @let from = across.at(1.0 / (1.0 + noise));
-            @let width = across.at(1.0 + noise) - from;
-            rect.noise x=(place(from)) y=(place(y - ROW * 0.42)) width=(place(width))
+        @if let Some(limit) = row.limit {
+            @let from = across.at(limit.min(1.0));
+            @let width = across.at(limit.max(1.0)) - from;
+            rect.acceptable x=(place(from)) y=(place(y - ROW * 0.42)) width=(place(width))
                 height=(place(ROW * 0.84))
             {
-                title { "noise floor ±" (units::percent(noise)) }
+                title { "acceptable loss, up to " (says.words(limit)) }
             }
         }
         (frame::label(if row.primary { "label end strong" } else { "label end" }, LEFT - 14.0, y, &row.name))
         @for ratio in row.pairs.iter().take(PAIRS_DRAWN_MAX) {
             path.pair.(class) d={ "M" (place(across.at(*ratio))) " " (place(y - 4.0)) "v8" } {}
         }
-        @if comparison.is_enough() {
+        @if comparison.has_interval {
             (frame::line(class, &[(across.at(comparison.low), y), (across.at(comparison.high), y)]))
             (frame::dot(class, median, y, 5.0))
         } @else {
@@ -159,11 +157,11 @@ mod tests {
                 median_ratio: ratio,
                 low: ratio * 0.98,
                 high: ratio * 1.02,
+                has_interval: pairs >= 5,
             },
             pairs: vec![ratio; pairs],
-            noise: Some(0.01),
+            limit: Some(1.1),
             primary: true,
-            bound: None,
         }
     }
 

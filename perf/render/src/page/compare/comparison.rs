@@ -32,11 +32,11 @@ const METHOD: [(&str, &str); 3] = [
     ),
     (
         "Interval",
-        "A bootstrap confidence interval over pairs, from 10,000 resamples with a fixed seed, widened for small samples. With five pairs it equals their range.",
+        "A 99 % t interval of the pairs' ratios. The highest and the lowest fifth of the pairs are trimmed, so that a stalled run does not widen it.",
     ),
     (
         "Finding",
-        "B is faster or slower only if the interval excludes a ratio of 1 and the median change exceeds the noise floor, which is the variation between identical runs. Otherwise the report shows the smallest change that these runs could have detected.",
+        "B passes if the interval rules out a loss above the threshold. It is a regression if the interval shows a loss and the median change is above the threshold. Otherwise it is undecided.",
     ),
 ];
 
@@ -48,10 +48,7 @@ pub(crate) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
 
     let pairs =
         units::counted(document.pairs as u64, if document.interleaved { "interleaved pair" } else { "pair" });
-    let verdict = format!("B against A in {pairs}: {}.", sentence::verdict(document));
-    // A percentile of all samples is no median of pairs, and could seem to contradict the verdict.
-    let has_rate = document.primary().any(|row| row.unit == "MB/s");
-    page.result = if has_rate { format!("{} {verdict}", page.result) } else { verdict };
+    page.result = format!("B against A in {pairs}, {}.", sentence::verdict(document));
     page.badge = Some(document.finding.badge());
     page.caveats.clone_from(&document.warnings);
 
@@ -83,12 +80,11 @@ fn metrics(document: &ComparisonDocument) -> Markup {
     };
 
     let lead = "The change is the median of the pairs' ratios (dot), which can differ from the ratio of the two medians. \
-        The chart adds its 95 % interval (line), each pair (tick) and the noise floor (shaded). The bold metrics decide the verdict.";
+        The chart adds its confidence interval (line), each pair (tick) and the acceptable loss (shaded). The bold metrics decide the verdict.";
     html! {
         (paragraph(lead))
         (ratios::drawing(&lines, heads.says))
         (ratios::table(&lines, heads))
-        (paragraph(&format!("Noise floor: {}.", document.noise.source)))
     }
 }
 

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use report::compare::overlay::OverlayDocument;
 use report::compare::runs::RunSet;
 use report::compare::source::{LatencySummary, Operation, Source};
-use report::compare::stats::Finding;
+use report::judge::Finding;
 use text::units;
 
 use super::layout::ComparisonPage;
@@ -56,7 +56,7 @@ pub fn sweep_by(
         sets.iter().zip(&places).filter(|(set, _)| set.slos_verdict() == report::judge::LimitVerdict::Unmet);
     let values: Vec<&str> = violating.map(|(_, (_, value))| *value).collect();
     if !values.is_empty() {
-        page.badge = page.badge.or(Some(Finding::Failed.badge()));
+        page.badge = page.badge.or(Some(Finding::SloViolated.badge()));
         page.result = format!("An SLO is not met with {parameter}={}. {}", values.join(","), page.result);
     }
     page.html(banner)

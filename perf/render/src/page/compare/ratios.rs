@@ -2,12 +2,15 @@
 
 use maud::{Markup, html};
 use report::compare::metric_comparison::{MetricComparison, RatioKind};
-use report::compare::stats::Finding;
-use text::units;
+use report::compare::stats::{BetterDirection, INTERVAL};
+use report::judge::Finding;
 
 use crate::page::chart::forest::{Ratio, forest};
 use crate::page::common::html::figure;
 use crate::page::common::table::{Table, TableCell, cell, numeric, or_dash};
+
+/// What stands in place of a ratio that must not be quoted.
+const NOT_COMPARABLE: &str = "not comparable";
 
 /// One row of the table.
 #[derive(Debug)]
@@ -44,9 +47,9 @@ pub(crate) struct TableHeadings<'a> {
 /// Returns the CSS class for a finding.
 fn class(finding: Finding) -> &'static str {
     match finding {
-        Finding::Faster => "good",
-        Finding::Slower | Finding::Failed => "bad",
-        Finding::NoChange | Finding::TooFewPairs => "plain",
+        Finding::Improvement => "good",
+        Finding::Regression | Finding::SloViolated => "bad",
+        Finding::Pass | Finding::Undecided => "plain",
     }
 }
 
@@ -55,46 +58,38 @@ pub(crate) fn drawing(lines: &[Line], says: RatioKind) -> Markup {
     let drawn = |line: &Line| {
         let row =
             line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0 && line.no_ratio.is_none())?;
+        let limit =
+            if row.better == BetterDirection::Lower { 1.0 + row.threshold } else { 1.0 - row.threshold };
         Some(Ratio {
             class: class(row.finding),
             name: line.name.clone(),
             comparison: row.comparison,
             pairs: row.ratios(says),
-            noise: row.noise_floor,
+            limit: Some(limit).filter(|limit| row.primary && *limit > 0.0),
             primary: row.primary,
-            bound: row.bound(says).filter(|_| row.finding != Finding::NoChange),
         })
     };
 
     // Between brokers, each row is a scenario, and omitting one could hide a loss.
     let undrawn = lines.iter().filter(|line| says == RatioKind::TimesBetter && drawn(line).is_none());
     let without_factor: Vec<(&str, String)> =
-        undrawn.map(|line| (line.name.as_str(), withheld(line, says))).collect();
+        undrawn.map(|line| (line.name.as_str(), NOT_COMPARABLE.to_string())).collect();
 
     let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), &without_factor, says);
     html! { @if !svg.0.is_empty() { figure.broad { (svg) } } }
-}
-
-/// What stands in place of a ratio that must not be quoted.
-fn withheld(line: &Line, says: RatioKind) -> String {
-    line.compared.as_ref().ok().and_then(|row| row.bound(says)).unwrap_or_else(|| "no factor".to_string())
 }
 
 /// Renders the table of ratios.
 pub(crate) fn table(lines: &[Line], heads: TableHeadings<'_>) -> Markup {
     let has_range =
         |line: &Line| line.compared.as_ref().is_ok_and(|row| heads.says.shows_range(&row.comparison));
-    let interval = if lines.iter().filter(|line| line.no_ratio.is_none()).any(has_range) {
-        "spread"
-    } else {
-        "95 % interval"
-    };
-    // Omit the noise floor when comparing with another broker, because it is not measured for that broker.
-    let noise: &[&str] = if heads.says == RatioKind::Change { &["noise floor"] } else { &[] };
+    let interval =
+        if lines.iter().filter(|line| line.no_ratio.is_none()).any(has_range) { "spread" } else { INTERVAL };
+    let threshold: &[&str] = if heads.says == RatioKind::Change { &["threshold"] } else { &[] };
 
     let table = Table::new(&[heads.name], &heads.sides)
         .numbers(&[heads.says.head(), interval])
-        .numbers(noise)
+        .numbers(threshold)
         .texts(&["verdict"])
         .texts(heads.more);
     table.card(html! {
@@ -111,7 +106,7 @@ fn row(line: &Line, says: RatioKind) -> Vec<TableCell> {
         (Err(why), _) => cells.push(cell(why).class("none").span(5)),
         (Ok(compared), Some(why)) => {
             cells.extend(side_cells(line, compared, says));
-            cells.push(cell(format!("{}: {why}", withheld(line, says))).class("none").span(3));
+            cells.push(cell(format!("{NOT_COMPARABLE}: {why}")).class("none").span(3));
         }
         (Ok(compared), None) => {
             cells.extend(side_cells(line, compared, says));
@@ -139,33 +134,31 @@ fn side_cells(line: &Line, compared: &MetricComparison, says: RatioKind) -> [Tab
     })
 }
 
-/// The ratio, its interval, the noise floor and the verdict of the row whose JSON path is `at`.
+/// The ratio, its interval, the threshold and the verdict of the row whose JSON path is `at`.
 fn ratio_cells(at: &str, compared: &MetricComparison, says: RatioKind) -> Vec<TableCell> {
     let seen = &compared.comparison;
     let prefix = if says == RatioKind::TimesBetter { "times_better." } else { "" };
     let ratio = |name: &str, value: f64| figure(&format!("{at}.{prefix}{name}"), value, &says.words(value));
 
-    // The words of a gain or a loss already have the bound.
-    let bound = compared.bound(says).filter(|_| compared.finding == Finding::TooFewPairs);
-    let median = html! {
-        (or_dash((seen.pairs > 0).then(|| ratio("median_ratio", seen.median_ratio))))
-        @if let Some(bound) = bound { small { (bound) } }
-    };
-    let interval = (seen.is_enough() || says.shows_range(seen)).then(|| {
+    let words =
+        if says == RatioKind::Change { compared.change_words() } else { says.words(seen.median_ratio) };
+    let median = or_dash(
+        (seen.pairs > 0).then(|| figure(&format!("{at}.{prefix}median_ratio"), seen.median_ratio, &words)),
+    );
+    let interval = (compared.interval_words().is_some() || says.shows_range(seen)).then(|| {
         html! {
             (ratio("low", seen.low)) " … " (ratio("high", seen.high))
-            @if !seen.is_enough() { small { "range of " (seen.pairs) " pairs" } }
+            @if !seen.has_interval { small { "range of " (seen.pairs) " pairs" } }
         }
     });
 
     let mut cells = vec![numeric(median), numeric(or_dash(interval))];
     if says == RatioKind::Change {
-        cells.push(match compared.noise_floor {
-            Some(floor) => {
-                numeric(figure(&format!("{at}.noise_floor"), floor, &format!("±{}", units::percent(floor))))
-            }
-            None => numeric("not known"),
-        });
+        cells.push(numeric(figure(
+            &format!("{at}.threshold"),
+            compared.threshold,
+            &compared.threshold_words(),
+        )));
     }
     cells.push(cell(html! { span class=(class(compared.finding)) { (compared.words()) } }));
     cells

@@ -9,7 +9,6 @@ use report::compare::metric_comparison::RatioKind;
 use report::compare::overlay::charts;
 use report::compare::runs::{self, RunSet};
 use report::compare::source::Source;
-use report::compare::stats::Finding;
 use report::run;
 use report::versus::document::{HostDocument, RowDocument, Side, SideDocument, VersusReport};
 use report::versus::marks;
@@ -131,15 +130,13 @@ fn factor_sentence(row: &RowDocument) -> Option<String> {
     let pairs =
         if seen.pairs == 1 { "1 pair".to_string() } else { format!("the median of {} pairs", seen.pairs) };
 
-    let words = match (result.bound(), &result.no_factor) {
-        (None, Some(why)) => format!("{label} has no factor, because {why}"),
+    let words = match result.not_comparable {
+        Some(reason) => format!("{label} is not comparable, because {}", reason.words()),
         _ if seen.pairs == 0 => return None,
-        _ if compared.finding == Finding::NoChange => format!("no difference in {label} was found"),
-        (Some(bound), _) => format!("Ringlog's {label} is {bound} in {pairs}"),
-        (None, None) => {
+        None => {
             let factor = units::significant(seen.median_ratio.max(seen.median_ratio.recip()));
             let direction = if seen.median_ratio < 1.0 { "worse" } else { "better" };
-            format!("Ringlog's {label} is {factor} times {direction} in {pairs}")
+            format!("Ringlog's {label} is {factor} times {direction} in {pairs}: {}", compared.words())
         }
     };
     Some(format!(" Against {}, {words}.", system(row, Side::Theirs, row.theirs.as_ref()?)))
@@ -198,7 +195,7 @@ fn read_variants<'a>(
 
 fn factor_range(rows: &[RowDocument]) -> String {
     let main = rows.iter().filter_map(|row| row.results.first());
-    let quoted = main.filter(|result| result.no_factor.is_none() && result.times_better.pairs > 0);
+    let quoted = main.filter(|result| result.not_comparable.is_none() && result.times_better.pairs > 0);
     let factors: Vec<f64> = quoted.map(|result| result.times_better.median_ratio).collect();
     let ends =
         [factors.iter().copied().fold(f64::MAX, f64::min), factors.iter().copied().fold(0.0, f64::max)];
@@ -253,7 +250,7 @@ fn overview(rows: &[RowDocument]) -> (Markup, Markup) {
                 &main.map(|result| format!("{}, median of the runs", result.label)).unwrap_or_default(),
             ),
             compared: row.compared().into_iter().next().ok_or_else(why),
-            no_ratio: main.and_then(|result| result.no_factor.clone()),
+            no_ratio: main.and_then(|result| Some(result.not_comparable?.words().to_string())),
             below: [Some(&row.ours), row.theirs.as_ref()].map(|side| {
                 html! { @if let Some(side) = side { small { (clipped(&side.mode)) } } }
             }),

@@ -77,7 +77,7 @@ fn results(row: &RowDocument, index: usize) -> Markup {
         cell: cell(shortened(&result.label, LINE_SHOWN_MAX)),
         more: free.then(|| unpinned(row, index, &compared)),
         compared: Ok(compared),
-        no_ratio: result.no_factor.clone(),
+        no_ratio: result.not_comparable.map(|reason| reason.words().to_string()),
         below: captions(result),
     };
     let lines = row.results.iter().enumerate().zip(row.compared()).take(LINES_SHOWN_MAX).map(line);

@@ -210,13 +210,6 @@ impl LatencyMetric {
         self.percentile.us(latency.of(self.kind)?)
     }
 
-    /// Returns the metric whose noise floor applies to this percentile. It is the next higher or equal percentile in
-    /// [`METRICS`], because only those have saved noise floors.
-    pub(crate) fn noise_metric(self) -> Option<&'static str> {
-        let covers = |other: LatencyMetric| other.kind == self.kind && other.percentile >= self.percentile;
-        METRICS.iter().map(|(name, _)| *name).find(|name| LatencyMetric::parse(name).is_some_and(covers))
-    }
-
     fn spec(self) -> MetricSpec {
         MetricSpec {
             label: format!("{} {}", self.prefix.replace('_', " "), self.percentile),

@@ -1,0 +1,120 @@
+//! Judges comparisons that were saved without a threshold. Their findings only said whether a difference was proved, so
+//! none of them means "pass". They are derived again from the saved values of the runs.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::visit;
+use crate::compare::metric;
+use crate::compare::stats::{self, BetterDirection, Comparison};
+use crate::compare::threshold::{self, Thresholds};
+use crate::compare::verdict::{self, CandidateFailure};
+use crate::judge::{self, Finding, Reason};
+use crate::versus::document::{self, SlotDocument};
+use crate::versus::result::times_better;
+
+const NOTE: &str =
+    "saved by a release without --threshold, so its pairs were judged again with the default thresholds";
+
+/// The sentences of `no_factor`, which the first releases saved without a typed reason.
+const SAVED_REASONS: [(&str, Option<Reason>); 9] = [
+    ("data check", Some(Reason::DataCheckFailed)),
+    ("too few samples", Some(Reason::TooFewSamples)),
+    ("saturated", Some(Reason::Saturated)),
+    ("own rate", Some(Reason::OwnRate)),
+    ("missed", Some(Reason::MissedRate)),
+    ("replicas", Some(Reason::ReplicasBehind)),
+    ("consumers", Some(Reason::ConsumersBehind)),
+    ("clock error", Some(Reason::WithinClockError)),
+    ("noise", None),
+];
+
+pub(super) fn judge_comparison_again(comparison: &mut Value) {
+    // Only those releases saved their noise floors.
+    if comparison.get("noise").is_none() {
+        return;
+    }
+
+    let mut deciding = Vec::new();
+    visit(comparison, "metrics", &mut |row| {
+        let Ok(values) = Vec::<(f64, f64)>::deserialize(&row["runs"]) else { return };
+        let Ok(better) = BetterDirection::deserialize(&row["better"]) else { return };
+        let spec = row["metric"].as_str().and_then(metric::lookup);
+        let threshold = spec.map_or(threshold::DEFAULT, |(_, spec)| Thresholds::default().of(&spec.path));
+
+        let (ratio, finding) = judge_again(row, &values, better, threshold);
+        set(row, json!(ratio));
+        if row["primary"] == true {
+            deciding.push(finding);
+        }
+    });
+
+    let failure = CandidateFailure::deserialize(&comparison["failure"]).ok();
+    let finding = verdict::overall(deciding.into_iter(), failure.as_ref());
+    set(comparison, json!({ "finding": finding }));
+    if let Some(warnings) = comparison.get_mut("warnings").and_then(Value::as_array_mut) {
+        warnings.push(json!(NOTE));
+    }
+}
+
+pub(super) fn judge_row_again(row: &mut Value) {
+    let Ok(slots) = Vec::<SlotDocument>::deserialize(&row["slots"]) else { return };
+
+    visit(row, "results", &mut |result| {
+        let Ok(better) = BetterDirection::deserialize(&result["better"]) else { return };
+        if !result["threshold"].is_null() {
+            return;
+        }
+
+        let figure = result["figure"].as_str().unwrap_or_default();
+        let value = |slot: &SlotDocument| slot.values.get(figure).copied().flatten();
+        let values: Vec<_> =
+            document::pairs(&slots).filter_map(|(ours, theirs)| value(theirs).zip(value(ours))).collect();
+
+        // A result does not have its metric's path.
+        let is_tail = result["label"].as_str().is_some_and(|label| label.contains("p9"));
+        let threshold = if is_tail { threshold::TAIL_DEFAULT } else { threshold::DEFAULT };
+
+        let (ratio, _) = judge_again(result, &values, better, threshold);
+        let reason = not_comparable(result);
+        set(result, json!({ "times_better": times_better(ratio, better), "not_comparable": reason }));
+    });
+}
+
+/// Writes the keys that the results of both kinds of comparison share.
+fn judge_again(
+    result: &mut Value,
+    values: &[(f64, f64)],
+    better: BetterDirection,
+    threshold: f64,
+) -> (Comparison, Finding) {
+    let ratio = stats::pairs(values);
+    // Noise is no longer a reason, so it does not parse.
+    let no_verdict = Reason::deserialize(&result["no_verdict"]).ok();
+    let finding =
+        if no_verdict.is_some() { Finding::Undecided } else { judge::decide(&ratio, better, threshold) };
+
+    let awaits_pairs = finding == Finding::Undecided && no_verdict.is_none();
+    let more_pairs = if awaits_pairs { judge::more_pairs(values, better, threshold) } else { None };
+    set(
+        result,
+        json!({ "threshold": threshold, "finding": finding, "no_verdict": no_verdict, "more_pairs": more_pairs }),
+    );
+    (ratio, finding)
+}
+
+fn not_comparable(result: &Value) -> Option<Reason> {
+    if !result["no_factor_reason"].is_null() {
+        return Reason::deserialize(&result["no_factor_reason"]).ok();
+    }
+
+    let sentence = result["no_factor"].as_str()?;
+    let known = SAVED_REASONS.into_iter().find(|(words, _)| sentence.contains(words));
+    known.map_or(Some(Reason::Invalid), |(_, reason)| reason)
+}
+
+fn set(object: &mut Value, keys: Value) {
+    if let (Value::Object(object), Value::Object(keys)) = (object, keys) {
+        object.extend(keys);
+    }
+}
