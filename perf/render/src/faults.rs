@@ -4,7 +4,7 @@ use report::RunReport;
 use text::units;
 
 use crate::cluster;
-use crate::summary::{line, row};
+use crate::lines::{line, row};
 
 /// States what failed, the pause and the recovery, without a full stop.
 pub(crate) fn answer(document: &RunReport) -> Option<String> {

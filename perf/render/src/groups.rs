@@ -3,7 +3,7 @@
 use report::RunReport;
 use report::traffic::groups::share_sentence;
 
-use crate::summary::line;
+use crate::lines::line;
 
 /// Appends the results of share groups, and those of consumer groups if something interrupted them.
 pub(crate) fn summary(out: &mut String, document: &RunReport) {

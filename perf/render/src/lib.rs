@@ -4,7 +4,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`page`] | Self-contained HTML pages |
-//! | [`summary`], [`live`] | A run's summary and progress bar |
+//! | [`summary`], `lines`, [`live`] | A run's summary and progress bar |
 //! | [`answer`] | The first sentence of a run's page and summary |
 //! | [`cluster`], `faults`, `groups` | The text on replication, faults and consumer groups |
 //! | [`compare`] | Comparisons as text and Markdown |
@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod compare;
 mod faults;
 mod groups;
+mod lines;
 pub mod live;
 pub mod page;
 #[cfg(feature = "sample-reports")]

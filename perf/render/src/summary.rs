@@ -6,18 +6,14 @@ use std::fmt::Write;
 use report::assess::question::Question;
 use report::assess::validity;
 use report::broker::attribution::LatencyCause;
-use report::latency::figures::Percentiles;
-use report::latency::quantile::STANDARD_PERCENTILES;
 use report::run::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use report::run::document::Validity;
 use report::{Run, RunReport};
 use text::{terminal, units};
 
 use crate::answer::{answer, bottleneck};
+use crate::lines::{headings, line, row};
 use crate::{cluster, faults, groups};
-
-/// The width of a latency row's name.
-const NAME_WIDTH: usize = 12;
 
 /// Prints [`summary`] to standard output.
 pub fn print_summary(run: &Run) {
@@ -55,26 +51,8 @@ pub fn summary(run: &Run) -> String {
     out
 }
 
-/// Appends a line with control characters replaced by spaces, so that text from another host cannot control the
-/// terminal.
-pub(crate) fn line(out: &mut String, text: &str) {
-    let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
-}
-
-/// Appends a row of the latency table. `name` is the row's name in `--slo`, as in `NAME_p99`. A percentile with too
-/// few samples is shown as `-`.
-pub(crate) fn row(out: &mut String, name: &str, figures: Percentiles, remark: &str) {
-    let mut text = format!("{name:NAME_WIDTH$}");
-    for us in figures.ladder().into_iter().chain([Some(figures.max)]) {
-        let cell = us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3).round() as u64));
-        let _ = write!(text, "{cell:>9}");
-    }
-    line(out, format!("{text}  {remark}").trim_end());
-}
-
 fn latencies(out: &mut String, document: &RunReport) {
-    let headings: String = STANDARD_PERCENTILES.iter().map(|rung| format!("{:>9}", rung.label)).collect();
-    line(out, &format!("{:NAME_WIDTH$}{headings}{:>9}", "latency, ms", "max"));
+    headings(out);
 
     let produce = document.produce.response_us;
     // Fetch latency includes the long-poll wait, so it is of interest only if nothing is produced.
