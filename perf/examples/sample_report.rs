@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use render::page;
 use report::compare::capacity::CapacityDocument;
 use report::compare::import::{self, InputArgument, TimeUnit};
+use report::compare::trend::entry::HistoryEntry;
 use report::compare::trend::history::RunHistory;
 use report::compare::trend::series::{TrendDocument, TrendOptions};
 use report::compare::{self, CompareOptions, runs};
@@ -150,19 +151,19 @@ fn write_trend(dir: &Path, run: &Run) -> anyhow::Result<()> {
         let mut report = run.document.clone();
         report.started_unix_ms += day * 86_400_000;
         report.partial = day == 22;
+        report.labels.insert("commit".to_string(), format!("{:07x}", (day + 1) * 0x9e3_779b % 0x1000_0000));
         let level = match day {
             0..12 => 1.0,
             12..28 => 0.75,
-            _ => 1.2,
+            _ => 1.8,
         };
         for latency in report.produce.response_us.iter_mut().chain(&mut report.end_to_end_us) {
             latency.p99 = latency.p99.map(|us| (us * (level + 0.015 * (day * 7 % 5) as f64)).round());
         }
-        (dir.join(format!("nightly-{day}")), report)
+        HistoryEntry::of_runs(dir.join(format!("nightly-{day}")), None, &[(report, None)], &[])
     };
-    let history = RunHistory { runs: (0..30).map(nightly).collect(), ..RunHistory::default() };
-    let document =
-        TrendDocument::new(dir, &history, &TrendOptions { threshold: 0.05, ..TrendOptions::default() });
+    let history = RunHistory { entries: (0..30).filter_map(nightly).collect(), ..RunHistory::default() };
+    let document = TrendDocument::new(dir, &history, &TrendOptions::default());
     std::fs::write(dir.join("trend.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(dir.join("trend.html"), page::trend(&document, dir))?;
     println!("trend   {}", dir.join("trend.html").display());

@@ -324,6 +324,36 @@ mod tests {
     }
 
     #[test]
+    fn every_latency_and_count_of_a_summary_is_a_metric_by_its_printed_name() {
+        let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
+        let document = metric::report(&run.document);
+        let summary = render::summary::summary(&run);
+        let lines = || summary.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+
+        let heading = lines().find(|words| words.starts_with(&["latency,", "ms"])).expect(&summary);
+        let columns = &heading[2..];
+        let mut rows = 0;
+        for words in lines() {
+            let Some(cells) = words.get(1..=columns.len()) else { continue };
+            if !cells.iter().all(|cell| *cell == "-" || cell.replace(',', "").parse::<f64>().is_ok()) {
+                continue;
+            }
+
+            rows += 1;
+            for (column, cell) in columns.iter().zip(cells).filter(|(_, cell)| **cell != "-") {
+                let name = format!("{}_{column}", words[0]);
+                let ns = value_of(&name, &run, &document) * 1e3;
+                assert_eq!(text::units::milliseconds(ns.round() as u64), *cell, "{name}");
+            }
+        }
+        assert!(rows >= 4, "{summary}");
+
+        for name in ["in", "out", "catch-up", "sent", "read", "lost", "duplicate", "reordered", "corrupt"] {
+            value_of(name, &run, &document);
+        }
+    }
+
+    #[test]
     fn unknown_metric_is_rejected_with_a_suggestion() {
         let refused = |text: &str| text.parse::<Slo>().expect_err("a typo");
         assert!(refused("produce.response_us.p99x < 3ms").contains("did you mean produce.response_us.p9"));

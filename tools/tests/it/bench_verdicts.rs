@@ -121,6 +121,6 @@ fn reports_of_an_earlier_release_render_and_compare_with_a_new_run() {
     assert_eq!(json(&ringlog(dir, "report compare runs/old runs/new --json"))["pairs"], 1);
     let trend = json(&ringlog(dir, "report trend runs --metric produce_p75 --json"));
     let series = &trend["series"][0];
-    assert!((0..2).all(|run| series["metrics"][0]["points"][run].is_object()), "{trend}");
+    assert!((0..2).all(|run| series["metrics"][0]["points"][run]["value"].is_number()), "{trend}");
     assert_eq!(series["title"], format!("Load on {}", new["broker"]["address"].as_str().unwrap()));
 }

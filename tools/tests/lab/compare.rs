@@ -1,4 +1,4 @@
-//! Tests `ringlog report compare` and `trend` by running the real binary on synthetic benchmark runs with
+//! Tests `ringlog report compare` by running the real binary on synthetic benchmark runs with
 //! known results.
 
 use std::fs;
@@ -467,35 +467,6 @@ fn two_runs_that_are_not_comparable_still_get_an_overlay() {
     other.document.check.found.lost = 1;
     keep(&b, &other);
     assert_eq!(compared(root.path(), &["--overlay"]).code, Some(5));
-}
-
-#[test]
-fn a_trend_passes_only_if_its_latest_runs_were_assessed_and_did_not_regress() {
-    let root = root();
-    let (dir, _) = two_sides(root.path(), &STEADY, &[]);
-    let trend = |flag| ringlog(root.path(), &["report", "trend", "a", flag]);
-    let mut other_load = a_run(10, 3.0);
-    other_load.document.load.partitions += 1;
-    keep(&dir, &other_load);
-    let output = trend("--json");
-    assert_eq!((output.code, output.json()["series"].as_array().unwrap().len()), (Some(6), 2));
-    assert!(trend("--markdown").out.contains("Trend: NO VERDICT"));
-    assert_eq!(trend("--force").code, Some(10));
-
-    keep(&dir.join("nested"), &a_run(11, 1.3));
-    assert_eq!(trend("--json").code, Some(10));
-    let output = trend("--threshold=50%");
-    assert!(output.code == Some(0) && output.out.contains("NO VERDICT"), "only an older run lacks a verdict");
-    let output = ringlog(root.path(), &["report", "trend", "a/nested"]);
-    assert!(output.code == Some(0) && output.out.contains("NO VERDICT"), "there is no baseline yet");
-
-    keep(&dir, &a_run(12, 1.0));
-    assert_eq!(trend("--json").code, Some(0), "the other load is superseded");
-    fs::write(dir.join("run-00/report.json"), "{").unwrap();
-    let output = trend("--markdown");
-    assert_eq!(output.code, Some(0));
-    assert!(output.out.contains("Trend: NO VERDICT"), "the unreadable run may be the latest");
-    assert!(output.out.contains("(regression +") && output.out.contains("(skipped)"), "{}", output.out);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod harness;
 mod limited_by;
 mod self_check;
 mod series;
+mod trend;
 mod versus;
 mod versus_durability;
 mod versus_page;

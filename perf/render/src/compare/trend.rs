@@ -1,99 +1,124 @@
-//! Formats a trend report as text. The HTML page uses the same phrases.
+//! Formats a trend report as text. The HTML page uses the same phrases and figures.
 
-use report::compare::trend::detector::{BASELINE_RUNS_MIN, TrendChange};
-use report::compare::trend::series::{TrendDocument, TrendMetric, TrendPoint, TrendSeries, TrendStatus};
-use text::{calendar, units};
+use report::compare::trend::detector::{BASELINE_RUNS, TrendPoint, TrendStatus};
+use report::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries};
+use text::units;
 
 use super::writer::TextFormat;
 
-/// The number of recent runs that a table lists. It also lists up to this many earlier runs with a regression.
-const RECENT_RUNS: usize = 10;
+/// The columns of the table of a series' latest run. The first two are text.
+pub(crate) const COLUMNS: [&str; 6] = ["metric", "result", "latest", "baseline", "change", "threshold"];
 
-/// A status as a headline.
-pub fn headline(status: TrendStatus) -> &'static str {
-    match status {
-        TrendStatus::DataCheckFailed => "DATA CHECK FAILED",
-        TrendStatus::Regression => "REGRESSION",
-        TrendStatus::NoRegression => "NO REGRESSION",
-        TrendStatus::NoVerdict => "NO VERDICT",
-    }
-}
-
-/// Describes a series by its number of runs, its distinguishing properties and the state of its latest run.
-pub fn describe(series: &TrendSeries) -> String {
-    let mut parts =
-        vec![format!("{} run{}", series.runs.len(), if series.runs.len() == 1 { "" } else { "s" })];
+/// Describes a series by its title, its distinguishing properties and its number of runs.
+pub(crate) fn describe(series: &TrendSeries) -> String {
+    let mut parts = vec![series.title.clone()];
     parts.extend(series.variant.iter().map(|(name, value)| format!("{name}: {value}")));
-    parts.push(format!("latest run: {}", headline(series.status)));
-    if series.status == TrendStatus::NoVerdict {
-        parts.push(format!(
-            "a verdict needs the primary metrics of a complete run and of {BASELINE_RUNS_MIN} earlier ones"
-        ));
-    }
+    parts.push(units::counted(series.runs.len() as u64, "run"));
+    parts.extend(series.superseded.then(|| "superseded".to_string()));
     parts.join(" · ")
 }
 
-/// Describes a regression or improvement, such as `regression +20.0 %`. Returns `None` for any other point.
-pub fn mark(point: &TrendPoint) -> Option<String> {
-    let assessment = point.assessment?;
-    let name = match assessment.change {
-        TrendChange::Regression => "regression",
-        TrendChange::Improvement => "improvement",
-        TrendChange::NoChange => return None,
-    };
-    Some(format!("{name} {}", units::change(point.value / assessment.baseline)))
-}
-
-/// The indexes of the runs to list, newest first.
-pub fn listed_runs(series: &TrendSeries) -> impl Iterator<Item = usize> {
-    let regressed = |index: &usize| {
-        series
-            .metrics
-            .iter()
-            .filter_map(|metric| metric.points[*index]?.change())
-            .any(|change| change == TrendChange::Regression)
-    };
-    let recent = series.runs.len().saturating_sub(RECENT_RUNS);
-    (recent..series.runs.len()).rev().chain((0..recent).rev().filter(regressed).take(RECENT_RUNS))
-}
-
-/// The verdict and one table per series.
-pub fn render(document: &TrendDocument, format: TextFormat) -> String {
-    let mut out = format.heading(&format!("Trend: {}", headline(document.status)));
-    out += &format.notes(&document.warnings);
-    for series in &document.series {
-        out += &format.heading(&format!("{} · {}", series.title, describe(series)));
-        let labels: Vec<String> = series
-            .metrics
-            .iter()
-            .map(|metric| format!("{}{}", if metric.primary { "* " } else { "" }, metric.label))
-            .collect();
-        let headings: Vec<&str> =
-            ["run", "started (UTC)"].into_iter().chain(labels.iter().map(String::as_str)).collect();
-        out += &format.table(&headings, 2, listed_runs(series).map(|index| row(series, index)));
-        let conditions: Vec<_> = listed_runs(series)
-            .map(|index| &series.runs[index])
-            .filter_map(|run| Some(format!("{}: {}.", run.name, run.conditions.as_ref()?)))
-            .collect();
-        out += &format.notes(&conditions);
+/// States the verdict on a series' latest run, with the figures that decide it.
+pub(crate) fn answer(series: &TrendSeries) -> String {
+    let run = series.latest_run();
+    let name = run.caveat.map_or_else(|| run.name.clone(), |caveat| format!("{} ({caveat})", run.name));
+    if let Some(failure) = &series.failure {
+        return format!("In {}, {failure}.", run.name);
     }
-    out + &format.notes(&[
-        "Primary metrics (*) determine the verdict. Tables list the latest runs and earlier regressions."
-            .to_string(),
-    ])
+
+    let metric = &series.metrics[0];
+    let point = metric.latest();
+    let figures = match (point.value, point.baseline) {
+        (None, _) => format!("{} was not measured in {name}", metric.label),
+        (Some(_), None) => format!("{} is {} in {name}", metric.label, shown(metric, point.value)),
+        (Some(_), Some(baseline)) => format!(
+            "{} is {} in {name}, against a baseline of {} ({})",
+            metric.label,
+            shown(metric, point.value),
+            shown(metric, Some(baseline.median)),
+            change(&point),
+        ),
+    };
+
+    match (series.status, metric.regressed_since()) {
+        (_, Some(since)) => format!("Regression since {}: {figures}.", series.runs[since].name),
+        (TrendStatus::Undecided, _) => format!("Undecided: {figures}."),
+        (TrendStatus::NoBaseline, _) => format!("No baseline yet: {figures}."),
+        (TrendStatus::Accepted, _) => format!("Accepted: {figures}."),
+        (TrendStatus::Improvement, _) => format!("Improvement: {figures}."),
+        _ => format!("No regression: {figures}."),
+    }
 }
 
-fn row(series: &TrendSeries, index: usize) -> Vec<String> {
-    let run = &series.runs[index];
-    let annotated = |text: &str, note: Option<&str>| {
-        note.map_or_else(|| text.to_string(), |note| format!("{text} ({note})"))
-    };
-    let cell = |metric: &TrendMetric| match &metric.points[index] {
-        Some(point) => annotated(&units::with_unit(point.value, &metric.unit), mark(point).as_deref()),
+/// Says what the user can do about the verdict, if anything.
+pub(crate) fn advice(series: &TrendSeries) -> Option<String> {
+    let metric = &series.metrics[0];
+    if let Some(since) = metric.regressed_since().filter(|_| series.failure.is_none()) {
+        let name = series.name_to_accept(since);
+        return Some(format!("It stays open until it is fixed. If it is intended, add --accept {name}"));
+    }
+
+    match (series.status, metric.latest().baseline) {
+        (TrendStatus::NoBaseline, _) => Some(format!("A baseline is complete after {BASELINE_RUNS} runs.")),
+        (TrendStatus::Undecided, Some(baseline)) if series.failure.is_none() => Some(format!(
+            "Unchanged runs can lie between {} and {}, so a loss above {} is not ruled out. Measure longer, or \
+             raise --threshold.",
+            shown(metric, Some(baseline.low)),
+            shown(metric, Some(baseline.high)),
+            units::percent(metric.threshold),
+        )),
+        _ => None,
+    }
+}
+
+/// Formats a value of `metric` with its unit.
+pub(crate) fn shown(metric: &TrendMetric, value: Option<f64>) -> String {
+    value
+        .map_or_else(|| "–".to_string(), |value| units::with_unit(value, &metric.unit).trim_end().to_string())
+}
+
+/// Formats the change of a point from its baseline.
+fn change(point: &TrendPoint) -> String {
+    match point.value.zip(point.baseline) {
+        Some((value, baseline)) if value == baseline.median => units::change(1.0),
+        Some((value, baseline)) if baseline.median > 0.0 => units::change(value / baseline.median),
+        Some(_) => "up from zero".to_string(),
         None => "–".to_string(),
-    };
-    [annotated(&run.name, run.caveat), calendar::date_and_time(run.started_unix_ms).join(" ")]
-        .into_iter()
-        .chain(series.metrics.iter().map(cell))
-        .collect()
+    }
+}
+
+/// Describes a point that stands out, such as `regression +20.0 %`.
+pub(crate) fn mark(point: &TrendPoint) -> Option<String> {
+    let is_plain = matches!(point.status, TrendStatus::Pass | TrendStatus::NoBaseline);
+    (!is_plain && point.baseline.is_some()).then(|| format!("{} {}", word(point.status), change(point)))
+}
+
+fn word(status: TrendStatus) -> String {
+    status.badge().1.to_lowercase()
+}
+
+/// The cells of [`COLUMNS`] for one metric.
+pub(crate) fn row(metric: &TrendMetric) -> Vec<String> {
+    let point = metric.latest();
+    vec![
+        metric.label.clone(),
+        word(point.status),
+        shown(metric, point.value),
+        shown(metric, point.baseline.map(|baseline| baseline.median)),
+        change(&point),
+        units::percent(metric.threshold),
+    ]
+}
+
+/// The verdict, and for each series its answer and the figures of its latest run.
+pub fn render(document: &TrendDocument, format: TextFormat) -> String {
+    let mut out = format.heading(&format!("Trend: {}", document.status.badge().1));
+    out += &format.notes(&document.warnings);
+
+    for series in &document.series {
+        out += &format.heading(&describe(series));
+        out += &format.notes(&Vec::from_iter([answer(series)].into_iter().chain(advice(series))));
+        out += &format.table(&COLUMNS, 2, series.metrics.iter().map(row));
+    }
+    out
 }

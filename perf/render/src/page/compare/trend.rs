@@ -3,21 +3,23 @@
 use std::path::Path;
 
 use maud::{Markup, html};
-use report::compare::trend::detector::{BASELINE_RUNS_MAX, BASELINE_RUNS_MIN, TrendChange};
-use report::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries, TrendStatus};
+use report::compare::trend::detector::{BASELINE_RUNS_MAX, TrendStatus};
+use report::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries};
 use text::{calendar, units};
 
-use crate::compare::trend::{describe, headline, listed_runs, mark};
+use crate::compare::trend::{self, COLUMNS, advice, answer, describe, mark, shown};
 use crate::page::chart::trend_chart::{self, RUNS_DRAWN_MAX};
 use crate::page::common::html::{concat, figure};
 use crate::page::common::listing::{note_list, run_link};
 use crate::page::common::shell::{self, PAGE_BYTES_MAX};
 use crate::page::common::table::{Table, TableCell, cell, numeric, or_dash};
 use crate::page::run::facts::{self, shortened};
-use crate::page::run::header::result;
 
 const NAME_MAX: usize = 100;
 const DESCRIPTION_MAX: usize = 600;
+
+/// The number of recent runs that a table lists. It also lists up to this many earlier runs with a regression.
+const RECENT_RUNS: usize = 10;
 
 /// Renders the trend page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &TrendDocument, here: &Path) -> String {
@@ -46,71 +48,71 @@ pub fn page(document: &TrendDocument, here: &Path) -> String {
         ),
         shell::folded("All metrics and runs of this series", &concat(first)),
         shell::folded(&format!("{} other series", document.series.len().saturating_sub(1)), &concat(others)),
-        shell::folded("Method", &method(document)),
+        shell::folded("Method", &method()),
     ];
     shell::html("Trend · ringlog", &sections)
 }
 
 /// Renders the first screen from the first series, because failing series are sorted first.
 fn header(document: &TrendDocument) -> Markup {
-    let class = match document.status {
-        TrendStatus::DataCheckFailed | TrendStatus::Regression => "bad",
-        TrendStatus::NoRegression => "good",
-        TrendStatus::NoVerdict => "warn",
-    };
-    let badge = html! { span.badge.(class) { (headline(document.status)) } };
+    let (class, word) = document.status.badge();
+    let badge = html! { span.badge.(class) { (word) } };
     let status = html! { div.status { (facts::term("Verdict", badge)) } };
     let Some(series) = document.series.first() else {
-        return shell::first_screen("Runs over time", "", "No run could be read.", status);
+        return shell::first_screen("Trend", "", "No run could be read.", status);
     };
 
-    // The history drops the intervals and disk figures, which are evidence for what limited the run.
-    let complete = series.runs.last().and_then(|run| report::run::read(Path::new(&run.path)).ok());
-    let latest = complete.as_ref().map_or(&series.latest, |run| &run.document);
-
-    let mut metrics: Vec<_> = series.metrics.iter().collect();
-    metrics.sort_by_key(|metric| regression(metric).is_none());
-    let charts = html! {
+    let body = html! {
         (status)
-        @for metric in metrics.iter().take(2) { (trend_chart::chart(&series.runs, metric)) }
+        @if let Some(advice) = advice(series) { p { (shortened(&advice, DESCRIPTION_MAX)) } }
+        (trend_chart::chart(&series.runs, &series.metrics[0]))
         p.sub {
-            "Red diamonds are regressions and green dots are improvements. Shading is the range expected \
-             from earlier runs. Hollow points are runs with a caveat."
+            "Shading is the spread of the baseline, and the dashed line is the threshold. Diamonds are regressions. \
+             Hollow points are runs with a caveat."
         }
+        (latest_table(series))
     };
 
-    let finding =
-        series.metrics.iter().find_map(regression).unwrap_or_else(|| headline(series.status).to_lowercase());
+    // The rate of one trial does not describe a search.
+    let load = shell::load_line(&series.latest);
+    let is_capacity = series.metrics[0].metric == report::compare::trend::entry::CAPACITY;
+    let load = load.split_once(" · ").filter(|_| is_capacity).map_or(load.as_str(), |(_, rest)| rest);
+
     shell::first_screen(
-        &format!("Runs over time: {}", shortened(&series.title, NAME_MAX)),
-        &shell::load_line(latest),
-        &format!(
-            "Latest of {}: {finding}; {}.",
-            units::counted(series.runs.len() as u64, "run"),
-            result(latest)
-        ),
-        charts,
+        &format!("Trend: {}", shortened(&describe(series), NAME_MAX)),
+        load,
+        &answer(series),
+        body,
     )
 }
 
-/// Describes the latest run's regression of a primary metric.
-fn regression(metric: &TrendMetric) -> Option<String> {
-    let point = metric
-        .points
-        .last()?
-        .filter(|point| metric.primary && point.change() == Some(TrendChange::Regression))?;
-    Some(format!("{} in {}", mark(&point)?, metric.label))
+fn latest_table(series: &TrendSeries) -> Markup {
+    let (texts, numbers) = COLUMNS.split_at(2);
+    let table = Table::new(texts, numbers);
+    let row = |metric: &TrendMetric| {
+        let cells = trend::row(metric).into_iter().enumerate();
+        table.row(
+            cells
+                .map(|(column, text)| if column < texts.len() { cell(text) } else { numeric(text) })
+                .collect(),
+        )
+    };
+    table.card(concat(series.metrics.iter().map(row)))
 }
 
 fn section(index: usize, series: &TrendSeries, here: &Path) -> Markup {
     let labels: Vec<&str> = series.metrics.iter().map(|metric| metric.label.as_str()).collect();
     let table = Table::new(&["run", "started (UTC)", "broker"], &labels);
-    let rows = listed_runs(series).map(|run| table.row(row(index, series, run, here)));
+    let rows = listed_runs(series).map(|run| table.row(run_row(index, series, run, here)));
 
     html! {
         section.series {
-            h2 { (shortened(&series.title, NAME_MAX)) }
-            p.lead { (shortened(&describe(series), DESCRIPTION_MAX)) }
+            h2 { (shortened(&describe(series), DESCRIPTION_MAX)) }
+            @if index > 0 {
+                p.lead { (shortened(&answer(series), DESCRIPTION_MAX)) }
+                @if let Some(advice) = advice(series) { p { (shortened(&advice, DESCRIPTION_MAX)) } }
+                (latest_table(series))
+            }
             @if series.runs.len() > 1 {
                 @for metric in &series.metrics { (trend_chart::chart(&series.runs, metric)) }
             }
@@ -120,21 +122,33 @@ fn section(index: usize, series: &TrendSeries, here: &Path) -> Markup {
     }
 }
 
-fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> Vec<TableCell> {
+/// The indexes of the runs to list, newest first.
+fn listed_runs(series: &TrendSeries) -> impl Iterator<Item = usize> {
+    let regressed = |index: &usize| {
+        series.metrics.iter().any(|metric| metric.points[*index].status == TrendStatus::Regression)
+    };
+    let recent = series.runs.len().saturating_sub(RECENT_RUNS);
+    (recent..series.runs.len()).rev().chain((0..recent).rev().filter(regressed).take(RECENT_RUNS))
+}
+
+fn run_row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> Vec<TableCell> {
     let run = &series.runs[index];
+    let other_labels = run.labels.iter().filter(|(name, _)| *name != "commit");
+    let other_labels: Vec<String> = other_labels.map(|(name, value)| format!("{name}={value}")).collect();
     let name = html! {
         (run_link(here, &run.path, &shortened(&run.name, NAME_MAX)))
         " " span.chip { (run.caveat.unwrap_or_default()) }
-        " " small { (shortened(run.conditions.as_deref().unwrap_or_default(), DESCRIPTION_MAX)) }
+        " " small { (shortened(&other_labels.join(" "), NAME_MAX)) }
     };
     let started = calendar::date_and_time(run.started_unix_ms).join(" ");
 
     let mut cells = vec![cell(name), cell(started), cell(shortened(&run.broker, NAME_MAX))];
     for (column, metric) in series.metrics.iter().enumerate() {
         let key = format!("series.{series_index}.metrics.{column}.points.{index}.value");
-        let value = metric.points[index].map(|point| {
+        let point = metric.points[index];
+        let value = point.value.map(|value| {
             html! {
-                (figure(&key, point.value, &units::with_unit(point.value, &metric.unit)))
+                (figure(&key, value, &shown(metric, Some(value))))
                 @if let Some(mark) = mark(&point) { small class=(trend_chart::class(&point)) { (mark) } }
             }
         });
@@ -143,18 +157,16 @@ fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> 
     cells
 }
 
-fn method(document: &TrendDocument) -> Markup {
-    let threshold = units::percent(document.threshold);
+fn method() -> Markup {
     let entries = [
         ("Series", format!("Runs share a series if their workload, load, durability, machine and target match, or with --force \
-            their workload alone. Charts show the last {RUNS_DRAWN_MAX} runs in chronological order.")),
-        ("Expected range", format!("The 98 % prediction interval of the previous {BASELINE_RUNS_MIN} to {BASELINE_RUNS_MAX} \
-            unmarked runs, and at least ±{threshold}. After {BASELINE_RUNS_MIN} consecutive marks in one direction, those runs \
-            become the baseline.")),
-        ("Verdict", "The latest run of each series determines the verdict; informational metrics do not count. One run is weak \
-            evidence, so confirm a regression with ringlog bench compare.".to_string()),
-        ("Hollow points", "These runs have a caveat, such as noise or a failed data check. A run that missed its rate is \
-            assessed, because a regression can be the cause.".to_string()),
+            their workload alone. Each side of a comparison is its own series, with the median of its runs. Charts show the \
+            last {RUNS_DRAWN_MAX} runs.")),
+        ("Baseline", format!("Up to {BASELINE_RUNS_MAX} earlier runs, without regressions. It moves to a lasting improvement, \
+            and to a run that --accept names.")),
+        ("Verdict", "A run passes if the baseline's spread rules out a loss above the threshold. It is a regression if it lies \
+            outside that spread and beyond the threshold, and so are later runs until one is back within the threshold. \
+            A violated SLO always fails.".to_string()),
     ];
-    facts::explained("How regressions are marked", &entries)
+    facts::explained("How runs are judged", &entries)
 }

@@ -103,17 +103,12 @@ fn statistic_of_distribution(name: &str) -> Option<String> {
     };
 
     let named = DISTRIBUTIONS.iter().find(|(known, _)| *known == distribution);
-    let paths = named.map(|(_, path)| path.to_string()).or_else(|| numbered_distribution(distribution))?;
-    Some(paths.split('|').map(|path| format!("{path}.{key}")).collect::<Vec<_>>().join("|"))
+    let path = named.map(|(_, path)| path.to_string()).or_else(|| of_broker(distribution))?;
+    Some(format!("{path}.{key}"))
 }
 
-/// The rows of a summary that have a number, such as `broker 2`.
-fn numbered_distribution(name: &str) -> Option<String> {
-    let (row, number) = name.rsplit_once('_')?;
-    let number: usize = number.parse().ok()?;
-    match row {
-        "broker" => Some(format!("per_broker[id={number}].produce.response_us")),
-        "during" | "after" => Some(format!("faults.commands[{}].{row}.response_us", number.checked_sub(1)?)),
-        _ => None,
-    }
+/// The response time of the partitions that one broker leads, such as `broker_2`.
+fn of_broker(name: &str) -> Option<String> {
+    let id: u32 = name.strip_prefix("broker_")?.parse().ok()?;
+    Some(format!("per_broker[id={id}].produce.response_us"))
 }

@@ -1,102 +1,168 @@
-//! Finds the runs below a directory. Histograms are read only for percentiles that `report.json` lacks.
+//! Finds the results below a directory. Histograms are read only for percentiles that `report.json` lacks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, ensure};
 
+use super::entry::{HistoryEntry, SavedRun, without_time_series};
 use crate::compare::metric::LatencyMetric;
+use crate::compare::{runs, saved_sweep};
 use crate::run::data::SCHEMA_VERSION;
 use crate::run::{self, is_run};
-use crate::upgrade;
-use crate::{RunReport, folder};
+use crate::{RunReport, curve, folder, upgrade};
 
 /// The maximum search depth, which is enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic
 /// link cycles.
 const DEPTH_MAX: usize = 4;
-/// The maximum number of runs. It bounds memory, because all reports are held at once.
-const RUNS_MAX: usize = 20_000;
+/// The maximum number of results. It bounds memory, because a report of each is held at once.
+const ENTRIES_MAX: usize = 20_000;
 const REPORT_BYTES_MAX: u64 = 64 << 20;
 
-/// The runs of a directory.
+/// The main document of each kind of result.
+const DOCUMENTS: [&str; 4] = ["report.json", "curve.json", "comparison.json", "sweep.json"];
+
+/// The results in a directory.
 #[derive(Debug, Default)]
 pub struct RunHistory {
-    /// Each run's directory and report, oldest first.
-    pub runs: Vec<(PathBuf, RunReport)>,
+    /// The results, oldest first.
+    pub entries: Vec<HistoryEntry>,
     /// Warnings about inputs that could not be read.
     pub warnings: Vec<String>,
-    /// How many of the warnings are about a `report.json`.
-    pub unreadable_reports: usize,
-    /// The results of [`RunHistory::read_percentiles`], by run directory and metric name.
-    pub percentiles: BTreeMap<PathBuf, BTreeMap<String, f64>>,
+    /// When the newest result that could not be read was written.
+    pub unreadable_unix_ms: Option<u64>,
 }
 
 impl RunHistory {
-    /// Reads all reports below `dir`.
+    /// Reads all results below `dir`. `metrics` are those that the user chose.
     ///
     /// # Errors
-    /// The directory has no readable run, or too many.
-    pub fn read(dir: &Path) -> anyhow::Result<Self> {
-        let mut history = Self::default();
-        history.visit(dir, 0, &mut BTreeSet::new())?;
+    /// The directory has no readable result, or too many.
+    pub fn read(dir: &Path, metrics: &[String]) -> anyhow::Result<Self> {
+        let mut reader = Reader { history: Self::default(), metrics, seen: BTreeSet::new() };
+        reader.visit(dir, 0)?;
+        let mut history = reader.history;
+
         let reason = history
             .warnings
             .first()
             .map_or("no report.json was found in it or its subdirectories", String::as_str);
-        ensure!(!history.runs.is_empty(), "{} contains no run: {reason}", dir.display());
-        ensure!(history.runs.len() <= RUNS_MAX, "{} contains more than {RUNS_MAX} runs", dir.display());
-        history.runs.sort_by_key(|(_, report)| report.started_unix_ms);
+        ensure!(!history.entries.is_empty(), "{} contains no run: {reason}", dir.display());
+        ensure!(
+            history.entries.len() <= ENTRIES_MAX,
+            "{} contains more than {ENTRIES_MAX} runs",
+            dir.display()
+        );
+
+        history.entries.sort_by_key(|entry| entry.started_unix_ms);
         Ok(history)
     }
+}
 
-    /// Reads each run's histograms to compute the percentiles in `metrics` that `report.json` lacks.
-    pub fn read_percentiles(&mut self, metrics: &[String]) {
-        let latencies = metrics.iter().filter_map(|name| LatencyMetric::parse(name));
-        let wanted: Vec<_> = latencies.filter(|metric| !metric.is_stored()).collect();
-        let Some(first) = wanted.first() else { return };
-        for (dir, _) in &self.runs {
-            match run::read(dir) {
-                Ok(run) => {
-                    let value = |metric: &LatencyMetric| Some((metric.name(), metric.value(&run.latency)?));
-                    self.percentiles.insert(dir.clone(), wanted.iter().filter_map(value).collect());
-                }
-                Err(error) => self.warnings.push(format!("{} needs histograms: {error}", first.name())),
-            }
-        }
-    }
+struct Reader<'a> {
+    history: RunHistory,
+    metrics: &'a [String],
+    /// Keeps a link such as `latest` from counting a result twice.
+    seen: BTreeSet<PathBuf>,
+}
 
-    /// Searches a directory for runs. `seen` keeps a link such as `latest` from counting a run twice.
-    fn visit(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<PathBuf>) -> anyhow::Result<()> {
+impl Reader<'_> {
+    fn visit(&mut self, dir: &Path, depth: usize) -> anyhow::Result<()> {
         let failed = || format!("cannot list {}", dir.display());
         if depth > DEPTH_MAX
-            || self.runs.len() > RUNS_MAX
-            || !seen.insert(dir.canonicalize().with_context(failed)?)
+            || self.history.entries.len() > ENTRIES_MAX
+            || !self.seen.insert(dir.canonicalize().with_context(failed)?)
         {
             return Ok(());
         }
+
         if is_run(dir) {
-            self.runs.push((dir.to_path_buf(), read_report(&folder::current(dir, "report.json"))?));
-            return Ok(());
+            return self.add_runs(dir, None);
         }
+        if folder::has_document(dir, "curve.json") {
+            return self.add_curve(dir);
+        }
+        if let Some(sides) = sides(dir) {
+            return sides.into_iter().try_for_each(|(name, dir)| self.add_runs(&dir, Some(name)));
+        }
+
         let entries =
             fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>).with_context(failed)?;
         let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
         let mut children: Vec<PathBuf> =
             visible.map(fs::DirEntry::path).filter(|path| path.is_dir()).collect();
         children.sort_by_cached_key(|path| (path.is_symlink(), path.clone()));
+
         for child in children {
-            if let Err(error) = self.visit(&child, depth + 1, seen) {
-                self.unreadable_reports += usize::from(is_run(&child));
-                self.warnings.push(format!("{error:#} (skipped)"));
+            if let Err(error) = self.visit(&child, depth + 1) {
+                self.history.unreadable_unix_ms =
+                    self.history.unreadable_unix_ms.max(written_unix_ms(&child));
+                self.history.warnings.push(format!("{error:#} (skipped)"));
             }
         }
         Ok(())
     }
+
+    fn add_runs(&mut self, dir: &Path, side: Option<String>) -> anyhow::Result<()> {
+        let runs =
+            runs::folders(dir)?.iter().map(|dir| self.read_run(dir)).collect::<anyhow::Result<Vec<_>>>()?;
+        self.history.entries.extend(HistoryEntry::of_runs(dir.to_path_buf(), side, &runs, self.metrics));
+        Ok(())
+    }
+
+    fn add_curve(&mut self, dir: &Path) -> anyhow::Result<()> {
+        let curve = curve::read(dir)?;
+        let point = curve.points.first().with_context(|| format!("{} tested no rate", dir.display()))?;
+        let trial = read_whole_report(&folder::current(&dir.join(&point.run), "report.json"))?;
+
+        self.history.entries.push(HistoryEntry::of_curve(dir.to_path_buf(), &curve, trial));
+        Ok(())
+    }
+
+    fn read_run(&mut self, dir: &Path) -> anyhow::Result<SavedRun> {
+        let mut latencies = self.metrics.iter().filter_map(|name| LatencyMetric::parse(name));
+        if let Some(metric) = latencies.find(|metric| !metric.is_stored()) {
+            match run::read(dir) {
+                Ok(run) => return Ok((run.document, Some(run.latency))),
+                Err(error) => {
+                    self.history.warnings.push(format!("{} needs histograms: {error}", metric.name()))
+                }
+            }
+        }
+        Ok((read_whole_report(&folder::current(dir, "report.json"))?, None))
+    }
+}
+
+/// If `dir` is the result of `bench compare`, returns the name and the directory of each side or value.
+fn sides(dir: &Path) -> Option<Vec<(String, PathBuf)>> {
+    if let Some(sweep) = saved_sweep::read(dir) {
+        let values = sweep.sources.iter();
+        return Some(
+            values.map(|value| (format!("{}={}", sweep.parameter, value.name), value.dir(dir))).collect(),
+        );
+    }
+
+    let side = |name: &str| (name.to_uppercase(), dir.join(name));
+    folder::has_document(dir, "comparison.json")
+        .then(|| vec![side("a"), side("b")])
+        .filter(|sides| sides[0].1.is_dir())
+}
+
+/// Returns when the result in `dir` was written, if there is one.
+fn written_unix_ms(dir: &Path) -> Option<u64> {
+    let written =
+        DOCUMENTS.iter().find_map(|name| folder::current(dir, name).metadata().ok()?.modified().ok())?;
+    u64::try_from(written.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
 }
 
 /// Reads a `report.json` without its time series.
 pub(crate) fn read_report(path: &Path) -> anyhow::Result<RunReport> {
+    read_whole_report(path).map(without_time_series)
+}
+
+fn read_whole_report(path: &Path) -> anyhow::Result<RunReport> {
     let report = upgrade::parse_run(text::input::read(path, REPORT_BYTES_MAX)?.as_bytes())
         .with_context(|| format!("{} is not a Ringlog report", path.display()))?;
     ensure!(
@@ -105,5 +171,5 @@ pub(crate) fn read_report(path: &Path) -> anyhow::Result<RunReport> {
         path.display(),
         report.schema_version
     );
-    Ok(RunReport { intervals: Vec::new(), disk: None, ..report })
+    Ok(report)
 }

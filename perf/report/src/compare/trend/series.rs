@@ -1,35 +1,33 @@
-//! Groups comparable runs into series and assesses each run against the earlier runs of its series.
+//! Groups comparable results into series, and judges each result against the earlier ones of its series.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
 
-use super::detector::{Assessment, ChangeDetector, TrendChange};
+use super::detector::{Detector, TrendPoint, TrendStatus};
+use super::entry::{self, CAPACITY, HistoryEntry};
 use super::history::RunHistory;
-use crate::assess::facts::deciding;
-use crate::compare::comparability;
-use crate::compare::metric::{self, MetricSpec};
-use crate::compare::source::caveat;
-use crate::judge::{Figure, Reason};
-use crate::run::data::Verdict;
+use crate::compare::threshold::Thresholds;
 use crate::{RunReport, identity};
-
-/// Metrics that are plotted in addition to the default primary metrics, but do not affect the verdict.
-const INFORMATIONAL: [&str; 5] = ["throughput", "produce_p50", "produce_p99", "end_to_end_p99", "fetch_p99"];
 
 /// A series counts as superseded once another series of the same workload has this many newer runs. A single newer
 /// run may just be the next step of the same job.
 const SUPERSEDING_RUNS: usize = 2;
+
+/// The length of an abbreviated commit hash, as in Git.
+const SHORT_HASH: usize = 7;
 
 /// The user's choices.
 #[derive(Debug, Clone, Default)]
 pub struct TrendOptions {
     /// Metrics that determine the verdict; empty for the defaults.
     pub metrics: Vec<String>,
-    /// The smallest relative change that counts as a regression or improvement.
-    pub threshold: f64,
+    /// The losses that matter.
+    pub thresholds: Thresholds,
+    /// The commits or directories of the runs whose losses are intended.
+    pub accepted: Vec<String>,
     /// Group runs by workload name alone.
     pub force: bool,
 }
@@ -41,31 +39,15 @@ pub struct TrendDocument {
     pub schema_version: u32,
     /// Always `trend`.
     pub kind: &'static str,
-    /// The smallest relative change that counts as a regression or improvement.
-    pub threshold: f64,
-    /// The most serious state of any series. An unreadable report counts as a run without a verdict.
+    /// The most serious state of any series.
     pub status: TrendStatus,
     /// The series, with failing ones first and then the most recently run.
     pub series: Vec<TrendSeries>,
-    /// Reports that could not be read.
+    /// Results that could not be read, and values of `--accept` that name no run.
     pub warnings: Vec<String>,
 }
 
-/// The state of a series' latest run, most serious first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TrendStatus {
-    /// The run's data check failed.
-    DataCheckFailed,
-    /// A primary metric regressed.
-    Regression,
-    /// The run is partial, lacks the primary metrics, or has too few earlier runs to compare with.
-    NoVerdict,
-    /// No primary metric regressed.
-    NoRegression,
-}
-
-/// Comparable runs, oldest first.
+/// Comparable results, oldest first.
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendSeries {
     /// Name of the workload.
@@ -76,30 +58,36 @@ pub struct TrendSeries {
     pub variant: BTreeMap<String, String>,
     /// The state of the series' latest run.
     pub status: TrendStatus,
+    /// Whether the series is without a verdict and no longer runs, so that it does not count.
+    pub superseded: bool,
+    /// The evidence, if a data check or an SLO of the latest run determines the state.
+    pub failure: Option<String>,
     /// The runs. There is at least one.
     pub runs: Vec<TrendRun>,
-    /// The primary metrics, and the informational ones that were measured.
+    /// The metrics. There is at least one, and the first has the most serious state.
     pub metrics: Vec<TrendMetric>,
     /// The report of the latest run, for the page.
     #[serde(skip)]
     pub latest: RunReport,
 }
 
-/// One run of a series.
+/// One run, side of a comparison or search.
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendRun {
-    /// The run's directory, relative to the one that was searched.
+    /// The run's abbreviated commit, or else its `directory`.
     pub name: String,
+    /// The run's directory, relative to the one that was searched.
+    pub directory: String,
     /// The path of the run's directory.
     pub path: String,
+    /// The values of `--label`, by name.
+    pub labels: BTreeMap<String, String>,
     /// Start of the measurement.
     pub started_unix_ms: u64,
     /// Name and version of the broker.
     pub broker: String,
     /// The most serious caveat, such as `invalid` or `partial`.
     pub caveat: Option<&'static str>,
-    /// Describes a saturated broker, lagging replicas and a growing journal backlog.
-    pub conditions: Option<String>,
 }
 
 /// One metric over the runs of a series.
@@ -111,183 +99,198 @@ pub struct TrendMetric {
     pub label: String,
     /// The unit of the metric's values.
     pub unit: String,
-    /// Whether this metric determines the verdict.
-    pub primary: bool,
-    /// One per run; `None` if the run lacks the metric.
-    pub points: Vec<Option<TrendPoint>>,
+    /// The largest acceptable loss, as a fraction of the baseline.
+    pub threshold: f64,
+    /// One for each run.
+    pub points: Vec<TrendPoint>,
 }
 
-/// One metric of one run.
-#[derive(Debug, Clone, Copy, Serialize)]
-pub struct TrendPoint {
-    /// The measured value.
-    pub value: f64,
-    /// The comparison with the baseline. `None` without a baseline, and for runs that are partial, failed their
-    /// data check or were limited by the load generator.
-    pub assessment: Option<Assessment>,
-}
+impl TrendRun {
+    fn new(root: &Path, entry: &HistoryEntry) -> Self {
+        let relative = entry.path.strip_prefix(root).ok().filter(|_| entry.path != root);
+        let directory = relative.unwrap_or(&entry.path).display().to_string();
+        let labels = entry.report.labels.clone();
 
-impl TrendPoint {
-    /// Returns how this value compares with its baseline, if there is a baseline.
-    pub fn change(&self) -> Option<TrendChange> {
-        self.assessment.map(|assessment| assessment.change)
+        TrendRun {
+            name: labels.get("commit").map_or(directory.as_str(), |commit| abbreviated(commit)).to_string(),
+            directory,
+            path: entry.path.display().to_string(),
+            labels,
+            started_unix_ms: entry.started_unix_ms,
+            broker: entry.report.broker.name.clone(),
+            caveat: entry.caveat,
+        }
     }
+
+    /// Whether the run has a commit for its name.
+    pub fn has_commit(&self) -> bool {
+        self.labels.contains_key("commit")
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        let is_commit = |commit: &String| name.len() >= SHORT_HASH && commit.starts_with(name);
+        self.name == name
+            || Path::new(name) == Path::new(&self.directory)
+            || Path::new(name) == Path::new(&self.path)
+            || self.labels.get("commit").is_some_and(is_commit)
+    }
+}
+
+/// Shortens a full commit hash, but not a tag or a build number.
+fn abbreviated(commit: &str) -> &str {
+    let is_hash = commit.len() >= 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_hash { &commit[..SHORT_HASH] } else { commit }
 }
 
 impl TrendMetric {
     /// The point of the latest run.
-    pub fn latest(&self) -> Option<TrendPoint> {
-        *self.points.last()?
+    pub fn latest(&self) -> TrendPoint {
+        self.points[self.points.len() - 1]
     }
+
+    /// The index of the run with which the open regression began, if there is one.
+    pub fn regressed_since(&self) -> Option<usize> {
+        let open =
+            self.points.iter().rev().take_while(|point| point.status == TrendStatus::Regression).count();
+        (open > 0).then(|| self.points.len() - open)
+    }
+}
+
+impl TrendSeries {
+    /// The latest run.
+    pub fn latest_run(&self) -> &TrendRun {
+        &self.runs[self.runs.len() - 1]
+    }
+
+    /// The value of `--accept` for the run at `index`. A commit stands for its first run.
+    pub fn name_to_accept(&self, index: usize) -> &str {
+        let run = &self.runs[index];
+        if self.runs[..index].iter().any(|earlier| earlier.name == run.name) {
+            &run.directory
+        } else {
+            &run.name
+        }
+    }
+
+    /// Returns `None` if the series can have none of the chosen metrics.
+    fn new(root: &Path, entries: &[&HistoryEntry], options: &TrendOptions) -> Option<Self> {
+        let latest = *entries.last()?;
+        let runs: Vec<TrendRun> = entries.iter().map(|entry| TrendRun::new(root, entry)).collect();
+        let first_named = |name: &String| runs.iter().position(|run| run.is_named(name));
+        let accepted: Vec<usize> = options.accepted.iter().filter_map(first_named).collect();
+
+        let mut metrics: Vec<TrendMetric> = Vec::new();
+        for (name, spec) in metric_names(entries, options).iter().filter_map(|name| entry::lookup(name)) {
+            if metrics.iter().any(|metric| metric.metric == name) {
+                continue;
+            }
+
+            let threshold = options.thresholds.of(&spec.path);
+            let mut detector = Detector::new(spec.better, threshold);
+            let readings = entries.iter().map(|entry| entry.readings.get(&name).copied()).enumerate();
+            let points =
+                readings.map(|(run, reading)| detector.observe(reading, accepted.contains(&run))).collect();
+            metrics.push(TrendMetric { metric: name, label: spec.label, unit: spec.unit, threshold, points });
+        }
+        // Among metrics that pass, the load's first one answers the question.
+        metrics.sort_by_key(|metric| metric.latest().status.min(TrendStatus::Pass));
+
+        let status = metrics.first()?.latest().status;
+        let failure = latest.failure.clone().filter(|(failed, _)| *failed <= status);
+        Some(TrendSeries {
+            workload: latest.report.workload.clone(),
+            title: identity::title(&latest.report.workload, &latest.report.broker),
+            variant: BTreeMap::new(),
+            status: failure.as_ref().map_or(status, |(failed, _)| *failed),
+            superseded: false,
+            failure: failure.map(|(_, evidence)| evidence),
+            runs,
+            metrics,
+            latest: latest.report.clone(),
+        })
+    }
+
+    /// A series that no longer runs will never get a verdict.
+    fn is_superseded(&self, all: &[TrendSeries]) -> bool {
+        let started = |series: &Self, back| series.runs.iter().nth_back(back).map(|run| run.started_unix_ms);
+        let mut others = all.iter().filter(|other| other.workload == self.workload);
+
+        matches!(self.status, TrendStatus::Undecided | TrendStatus::NoBaseline)
+            && others.any(|other| started(other, SUPERSEDING_RUNS - 1) > started(self, 0))
+    }
+}
+
+/// Returns the chosen metrics that these entries can have. The defaults are those of most entries, so that one odd run
+/// does not change them.
+fn metric_names(entries: &[&HistoryEntry], options: &TrendOptions) -> Vec<String> {
+    if !options.metrics.is_empty() {
+        let applies = |name: &&String| (*name == CAPACITY) == entries[0].is_capacity();
+        return options.metrics.iter().filter(applies).cloned().collect();
+    }
+
+    let mut counts = BTreeMap::<&[String], usize>::new();
+    for entry in entries {
+        *counts.entry(&entry.deciding[..]).or_default() += 1;
+    }
+    let most_usual = entries.iter().rev().max_by_key(|entry| counts[&entry.deciding[..]]);
+    most_usual.map(|entry| entry.deciding.clone()).unwrap_or_default()
 }
 
 impl TrendDocument {
-    /// Analyses the runs that were found below `root`.
+    /// Analyses the results that were found below `root`.
     pub fn new(root: &Path, history: &RunHistory, options: &TrendOptions) -> Self {
-        let mut workloads: BTreeMap<&str, BTreeMap<_, Vec<_>>> = BTreeMap::new();
-        for run @ (_, report) in &history.runs {
-            let key = if options.force { BTreeMap::new() } else { comparability::series_key(report) };
-            workloads.entry(&report.workload).or_default().entry(key).or_default().push(run);
+        let mut all = all_series(root, history, options);
+        for index in 0..all.len() {
+            all[index].superseded = all[index].is_superseded(&all);
         }
-        let mut all = Vec::new();
-        for groups in workloads.values() {
-            for (key, runs) in groups {
-                let mut variant = key.clone();
-                variant.retain(|name, value| groups.keys().any(|other| other.get(name) != Some(&*value)));
-                all.push(TrendSeries { variant, ..series(root, runs, history, options) });
+        all.sort_by_key(|series| {
+            (series.superseded, series.status, Reverse(series.latest_run().started_unix_ms))
+        });
+
+        let mut warnings = history.warnings.clone();
+        for name in &options.accepted {
+            if !all.iter().flat_map(|series| &series.runs).any(|run| run.is_named(name)) {
+                warnings.push(format!("--accept {name} names no run"));
             }
         }
-        all.sort_by_key(|series| (series.status, Reverse(series.runs.last().map(|run| run.started_unix_ms))));
+
+        // An unreadable result matters only while it may be the latest.
+        let newest_unix_ms = history.entries.last().map(|entry| entry.started_unix_ms);
+        let unreadable = (history.unreadable_unix_ms > newest_unix_ms).then_some(TrendStatus::Undecided);
+        let status = all.first().map(|series| series.status).into_iter().chain(unreadable).min();
+
         Self {
-            schema_version: 1,
+            schema_version: 2,
             kind: "trend",
-            threshold: options.threshold,
-            status: overall_status(&all, history),
+            status: status.unwrap_or(TrendStatus::Undecided),
             series: all,
-            warnings: history.warnings.clone(),
+            warnings,
         }
     }
+}
 
-    /// Returns whether the newest run has no verdict although some series in the directory has a baseline. A
-    /// directory without any baseline, a superseded series or an old unreadable report does not make this true,
-    /// because a nightly job would then fail with nothing to fix.
-    pub fn newest_run_is_unassessed(&self) -> bool {
-        let newest =
-            self.series.iter().max_by_key(|series| series.runs.last().map(|run| run.started_unix_ms));
-        let metrics = self.series.iter().flat_map(|series| &series.metrics);
-        let has_baseline =
-            metrics.flat_map(|metric| &metric.points).flatten().any(|point| point.assessment.is_some());
-
-        // Runs that the generator limits never form a baseline.
-        newest.is_some_and(|series| {
-            series.status == TrendStatus::NoVerdict
-                && (has_baseline || series.latest.facts().has(Reason::GeneratorLimited))
-        })
+fn all_series(root: &Path, history: &RunHistory, options: &TrendOptions) -> Vec<TrendSeries> {
+    let mut groups: BTreeMap<_, BTreeMap<_, Vec<&HistoryEntry>>> = BTreeMap::new();
+    for entry in &history.entries {
+        let setup = if options.force { BTreeMap::new() } else { entry.setup.clone() };
+        groups
+            .entry((&entry.report.workload, &entry.role))
+            .or_default()
+            .entry(setup)
+            .or_default()
+            .push(entry);
     }
-}
 
-/// Returns the most serious status of any series. A superseded series without a verdict is ignored, because it will
-/// never get one.
-fn overall_status(all: &[TrendSeries], history: &RunHistory) -> TrendStatus {
-    let started =
-        |series: &TrendSeries, back| series.runs.iter().nth_back(back).map(|run| run.started_unix_ms);
-    let is_superseded = |series: &TrendSeries| {
-        let mut others = all.iter().filter(|other| other.workload == series.workload);
-        others.any(|other| started(other, SUPERSEDING_RUNS - 1) > started(series, 0))
-    };
-    let counted =
-        all.iter().filter(|series| series.status != TrendStatus::NoVerdict || !is_superseded(series));
-    let unreadable = (history.unreadable_reports > 0).then_some(TrendStatus::NoVerdict);
-    counted.map(|series| series.status).chain(unreadable).min().unwrap_or(TrendStatus::NoVerdict)
-}
-
-fn series(
-    root: &Path,
-    runs: &[&(PathBuf, RunReport)],
-    history: &RunHistory,
-    options: &TrendOptions,
-) -> TrendSeries {
-    let reports: Vec<_> = runs.iter().map(|(dir, report)| (dir, metric::report(report))).collect();
-    let defaults = deciding(runs.iter().map(|(_, report)| report));
-    let chosen = if options.metrics.is_empty() { defaults } else { metric::canonical(&options.metrics) };
-    let mut metrics = Vec::new();
-    for (name, spec) in metric::including(&chosen) {
-        let primary = chosen.contains(&name);
-        let measured = || reports.iter().any(|(_, json)| spec.of(json).is_some());
-        if primary || (options.metrics.is_empty() && INFORMATIONAL.contains(&name.as_str()) && measured()) {
-            let computed = |dir: &PathBuf| history.percentiles.get(dir)?.get(&name).copied();
-            let values = reports.iter().map(|(dir, json)| spec.of(json).or_else(|| computed(dir)));
-            let points = points(&spec, runs.iter().map(|(_, report)| report).zip(values), options.threshold);
-            metrics.push(TrendMetric {
-                metric: name,
-                label: spec.label.clone(),
-                unit: spec.unit.clone(),
-                primary,
-                points,
-            });
+    let mut all = Vec::new();
+    for ((_, role), setups) in &groups {
+        for (setup, entries) in setups {
+            let mut variant = setup.clone();
+            variant.retain(|name, value| setups.keys().any(|other| other.get(name) != Some(&*value)));
+            variant.extend(role.iter().cloned());
+            all.extend(
+                TrendSeries::new(root, entries, options).map(|series| TrendSeries { variant, ..series }),
+            );
         }
     }
-    metrics.sort_by_key(|metric| (!metric.primary, metric.unit != "us"));
-    let describe = |(dir, report): &(PathBuf, RunReport)| TrendRun {
-        name: dir.strip_prefix(root).ok().filter(|_| dir != root).unwrap_or(dir).display().to_string(),
-        path: dir.display().to_string(),
-        started_unix_ms: report.started_unix_ms,
-        broker: report.broker.name.clone(),
-        caveat: caveat(&[report]),
-        conditions: report
-            .saturation()
-            .map(|_| "saturated".to_string())
-            .into_iter()
-            .chain(report.deferred_work())
-            .reduce(|a, b| format!("{a}; {b}")),
-    };
-    let (_, latest) = runs[runs.len() - 1];
-    TrendSeries {
-        workload: latest.workload.clone(),
-        title: identity::title(&latest.workload, &latest.broker),
-        variant: BTreeMap::new(),
-        status: status(latest, &metrics),
-        runs: runs.iter().copied().map(describe).collect(),
-        metrics,
-        latest: latest.clone(),
-    }
-}
-
-/// Computes a metric's point for each run. Invalid runs are assessed too, because a regression can itself invalidate
-/// a run by making it miss its rate.
-fn points<'a>(
-    spec: &MetricSpec,
-    values: impl Iterator<Item = (&'a RunReport, Option<f64>)>,
-    threshold: f64,
-) -> Vec<Option<TrendPoint>> {
-    let mut detector = ChangeDetector::new(spec.better, threshold);
-    let point = |(report, value): (&RunReport, Option<f64>)| {
-        let value = value?;
-        let figure =
-            Figure::of(&report.facts(), &report.measurement(&spec.path, Some(value), spec.scale, None));
-        let excluded =
-            report.partial || figure.has(Reason::DataCheckFailed) || figure.has(Reason::GeneratorLimited);
-        let assessment = if excluded { None } else { detector.observe(value) };
-
-        // A regression is open if the figure's bounds reach the expected range.
-        let is_open = |found: &Assessment| {
-            found.change == TrendChange::Regression && figure.low <= found.high && figure.high >= found.low
-        };
-        Some(TrendPoint { value, assessment: assessment.filter(|found| !is_open(found)) })
-    };
-    values.map(point).collect()
-}
-
-fn status(latest: &RunReport, metrics: &[TrendMetric]) -> TrendStatus {
-    let changes: Vec<_> =
-        metrics.iter().filter(|metric| metric.primary).map(|metric| metric.latest()?.change()).collect();
-    if latest.verdict == Verdict::DataCheckFailed {
-        TrendStatus::DataCheckFailed
-    } else if changes.contains(&Some(TrendChange::Regression)) {
-        TrendStatus::Regression
-    } else if changes.contains(&None) {
-        TrendStatus::NoVerdict
-    } else {
-        TrendStatus::NoRegression
-    }
+    all
 }
