@@ -70,7 +70,7 @@ pub(super) fn acknowledge(
 ) {
     time_records(&batch, run, now_ns, tally);
     let counts = Counts { records_in: batch.records, bytes_in: batch.bytes, ..Counts::default() };
-    tally.recorder.count_records(batch.partition, now_ns, counts);
+    tally.recorder.count_written(batch.partition, now_ns, counts);
     tally.records_acked += batch.records;
     let end = &mut tally.ends[batch.partition];
     *end = (*end).max(base_offset + batch.records as i64);

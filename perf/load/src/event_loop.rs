@@ -158,7 +158,7 @@ impl<'a> EventLoop<'a> {
                         .connect(node, Socket::of(connection, PRODUCE_RESPONSE_BYTES_MAX)?);
                 }
                 SocketOwner::Consumer { index, .. } => {
-                    let bytes_max = self.run.plan.fetch.max_bytes + FETCH_RESPONSE_BYTES_SLACK;
+                    let bytes_max = self.consumers[index].fetch_max_bytes() + FETCH_RESPONSE_BYTES_SLACK;
                     self.consumers[index].connect(node, Socket::of(connection, bytes_max)?);
                 }
             }
@@ -372,9 +372,10 @@ impl<'a> EventLoop<'a> {
 
     fn backlog(&self) -> i64 {
         let consumed = match self.run.plan.mode {
-            Mode::Both if self.phase() >= Phase::WarmUp => {
-                self.tally.records_consumed / self.run.plan.groups as u64
-            }
+            Mode::Both if self.phase() >= Phase::WarmUp => match &self.tally.recorder.named {
+                Some(named) => return named.backlog / self.run.plan.groups_in_totals() as i64,
+                None => self.tally.records_consumed / self.run.plan.groups as u64,
+            },
             Mode::Produce if self.phase() == Phase::ReadBack => self.tally.records_consumed,
             _ => return 0,
         };

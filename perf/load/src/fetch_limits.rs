@@ -15,6 +15,12 @@ pub struct FetchLimits {
     pub max_wait: Duration,
 }
 
+impl Default for FetchLimits {
+    fn default() -> FetchLimits {
+        FetchLimits::JAVA
+    }
+}
+
 impl FetchLimits {
     /// The defaults of Java's consumer.
     pub const JAVA: FetchLimits = FetchLimits {

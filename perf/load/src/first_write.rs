@@ -123,6 +123,6 @@ fn note(run: &RunContext, tally: &mut RunCounters, partition: usize, base_offset
     tally.ends[partition] = base_offset + 1;
     tally.records_sent += 1;
     tally.records_acked += 1;
-    tally.recorder.count(super::clock::now_ns(), Counts { records_in: 1, ..Counts::default() });
+    tally.recorder.count_written(partition, now_ns(), Counts { records_in: 1, ..Counts::default() });
     tally.bytes_sent += (value_bytes(run) + if run.plan.keys > 0 { KEY_BYTES } else { 0 }) as u64;
 }

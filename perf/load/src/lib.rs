@@ -6,6 +6,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `plan`, `validate` | Validated run settings: rate, sizes, clients and duration |
+//! | `group_plan` | The settings of each consumer group |
 //! | `placement` | Divides topics and partitions among clients |
 //! | `schedule` | Seeded send times: fixed or Poisson arrivals, steps and bursts |
 //! | `keys`, `random` | Key distributions and the seeded random source |
@@ -16,6 +17,7 @@
 //! | `clock`, `interval`, `recorder` | Time source, and counts and latency histograms per interval |
 //! | `backlog_drain` | The time of one pass over the preload, and the produce latency before and during it |
 //! | `breakdown` | Counts and latency per broker and per partition |
+//! | `named_stats` | Latency, lag and rebalances per named group and named topic |
 //! | `leader_history`, `cluster_events` | The leader changes and rebalances that clients observed |
 //! | `check` | Detects lost, duplicate, reordered and corrupt records |
 //! | `socket`, `poll` | Non-blocking framed connections and epoll |
@@ -94,6 +96,7 @@ mod fetch_limits;
 mod first_write;
 pub mod floors;
 pub mod group;
+pub mod group_plan;
 pub mod histogram_files;
 pub mod histogram_math;
 pub mod histogram_serde;
@@ -103,6 +106,7 @@ mod launch;
 mod leader_history;
 mod leaders;
 mod metadata_refresh;
+pub mod named_stats;
 pub mod null;
 mod outcome;
 mod partitioner;

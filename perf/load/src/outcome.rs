@@ -1,5 +1,6 @@
 //! The outcome of a run, derived from the merged results of its threads and workers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -11,6 +12,7 @@ use super::check::DataCheckCounts;
 use super::clock::wall_ms;
 use super::cluster_events::EventLog;
 use super::group::GroupStats;
+use super::named_stats::NamedStats;
 use super::plan::{Pace, Plan, WORKERS_MAX};
 use super::progress::Progress;
 use super::recorder::{Commits, Measurements};
@@ -39,6 +41,8 @@ pub struct Outcome {
     pub measured: Measurements,
     /// The window's measurements per broker and per partition.
     pub breakdown: Breakdown,
+    /// The window's measurements per named group and named topic; `None` without any, or while the run continues.
+    pub named: Option<NamedStats>,
     /// Leader changes and rebalances within the window.
     pub events: EventLog,
     /// The number of unread records at the start of the measurement window, summed over groups. It can be computed
@@ -60,6 +64,8 @@ pub struct Outcome {
     pub compression_ratio: Option<f64>,
     /// The data check's results, which cover all records sent.
     pub findings: DataCheckCounts,
+    /// The data check's results for each group, by its index.
+    pub group_findings: BTreeMap<usize, DataCheckCounts>,
     /// Whether the records were read and checked.
     pub checked: bool,
     /// Whether the data check had the results of all workers. False in the outcome of one worker out of several.
@@ -126,6 +132,7 @@ impl Outcome {
         Outcome {
             measured: Measurements::of(result.timeline.intervals().collect()),
             breakdown: totals.breakdown,
+            named: totals.named,
             events: totals.events,
             start_backlog: totals.start_backlog.filter(|_| all_slices),
             drain: totals.drain,
@@ -138,7 +145,8 @@ impl Outcome {
                 .then_some(totals.plain_batch_bytes as f64 / totals.encoded_batch_bytes as f64),
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
             all_slices,
-            findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),
+            findings: verdict.as_ref().map(|verdict| verdict.total).unwrap_or_default(),
+            group_findings: verdict.map(|verdict| verdict.groups).unwrap_or_default(),
             records_sent: totals.records_sent,
             records_acked: totals.records_acked,
             unanswered: totals.unanswered,

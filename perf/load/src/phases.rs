@@ -3,6 +3,7 @@
 //! All threads of all workers must pass the same sequence of barriers. A decision that affects this sequence may
 //! therefore use only the plan and the combined state from earlier barriers.
 
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -12,9 +13,11 @@ use super::barrier::BarrierState;
 use super::budget::ByteBudget;
 use super::check::ReadEnd;
 use super::clock::now_ns;
-use super::consumer::{Consumer, ConsumerAssignment, Role, close_fetch_sessions, leave_groups};
+use super::consumer::{
+    Consumer, ConsumerAssignment, ConsumerGroup, Role, close_fetch_sessions, leave_groups,
+};
 use super::event_loop::{CHECK_NS, EventLoop, QUIET_MAX};
-use super::group::share_member::create_share_groups;
+use super::group::share_member::create_share_group;
 use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
 use super::producer::Producer;
 use super::progress::Phase;
@@ -42,6 +45,7 @@ const WORKER_LEAD_NS: u64 = 500_000_000;
 pub(super) struct LoadPhases<'a> {
     event_loop: EventLoop<'a>,
     plan: &'a Plan,
+    groups: Vec<Rc<ConsumerGroup>>,
     /// The offset of each partition before the run's first record. `prepared_ends` has the offsets at the start of
     /// the load.
     starts: &'a [i64],
@@ -63,6 +67,7 @@ impl<'a> LoadPhases<'a> {
             prepared_records: event_loop.tally.records_acked,
             event_loop,
             plan,
+            groups: ConsumerGroup::all(plan),
             starts,
             prepared_ends,
             budget,
@@ -77,12 +82,13 @@ impl<'a> LoadPhases<'a> {
             // connections.
             self.event_loop.producers.clear();
         }
-        if self.plan.queue.is_some() {
+        if self.has_share_groups() {
             self.prepare_share_groups()?;
         }
         if self.plan.mode.fetches() {
             let role = if self.plan.mode.produces() { Role::Tail } else { Role::Again };
-            self.add_consumers(role, self.plan.groups, self.plan.consumers)?;
+            self.declare_subscriptions();
+            self.add_consumers(role, &self.groups.clone())?;
         }
         let began_ns = self.agree_on_start()?;
         let start_ns = match self.plan.warm_rule {
@@ -108,22 +114,39 @@ impl<'a> LoadPhases<'a> {
         has_preload && self.plan.start_at == StartAt::End
     }
 
+    fn has_share_groups(&self) -> bool {
+        self.groups.iter().any(|group| group.settings.queue.is_some())
+    }
+
+    /// Tells the data check which groups read only some topics.
+    fn declare_subscriptions(&mut self) {
+        for (index, group) in self.groups.iter().enumerate() {
+            if group.topics.len() < self.plan.topics {
+                self.event_loop.tally.checker.subscribe(index, self.plan.partitions_in(&group.topics));
+            }
+        }
+    }
+
     /// Creates the share groups with their start offsets. The first thread does this while all others wait, because
     /// start offsets can be set only on empty groups.
     fn prepare_share_groups(&mut self) -> Result<(), LoadError> {
         if self.event_loop.slice.owns(0) && !self.event_loop.stopped() {
             let starts = if self.skips_prepared() { &self.prepared_ends } else { self.starts };
-            create_share_groups(&self.event_loop.run, starts)?;
+            for (index, group) in self.groups.iter().enumerate() {
+                if group.settings.queue.is_some() {
+                    create_share_group(&self.event_loop.run, index, &group.topics, starts)?;
+                }
+            }
         }
         self.event_loop.barrier(BarrierState::default()).map(drop)
     }
 
-    /// Starts this thread's share of the consumers in `groups` groups with `of` consumers each.
-    fn add_consumers(&mut self, role: Role, groups: usize, of: usize) -> Result<(), LoadError> {
+    /// Starts this thread's share of the consumers in `groups`.
+    fn add_consumers(&mut self, role: Role, groups: &[Rc<ConsumerGroup>]) -> Result<(), LoadError> {
         let skips_prepared = role == Role::Tail && self.skips_prepared();
         let (plan, EventLoop { run, tally, consumers, slice, .. }) = (self.plan, &mut self.event_loop);
         if skips_prepared {
-            tally.records_skipped = tally.records_acked;
+            tally.skip_written();
         }
         let from = if skips_prepared { &self.prepared_ends } else { self.starts };
         let until = role.reads_preload().then_some(&self.prepared_ends[..]);
@@ -131,16 +154,26 @@ impl<'a> LoadPhases<'a> {
 
         // Number the consumers after the producers, so that a small number of clients is still spread over all
         // threads.
-        let first = match role {
+        let mut first = match role {
             Role::Again => 0,
-            Role::CatchUpOnce => plan.producers + plan.groups * plan.consumers,
+            Role::CatchUpOnce => plan.producers + plan.total_consumers(),
             Role::Tail | Role::CatchUp | Role::ReadBack => plan.producers,
         };
-        for consumer in (0..groups * of).filter(|consumer| slice.owns(first + consumer)) {
-            let (group, index) = (consumer / of, consumer % of);
-            let assignment =
-                ConsumerAssignment { role, group, index, of, from, skips_prepared, until, one_way };
-            consumers.push(Consumer::new(assignment, run, tally));
+        for (group_index, group) in groups.iter().enumerate() {
+            for index in (0..group.settings.members).filter(|index| slice.owns(first + index)) {
+                let assignment = ConsumerAssignment {
+                    role,
+                    group,
+                    group_index,
+                    index,
+                    from,
+                    skips_prepared,
+                    until,
+                    one_way,
+                };
+                consumers.push(Consumer::new(assignment, run, tally));
+            }
+            first += group.settings.members;
         }
         self.event_loop.connect_consumers()
     }
@@ -226,6 +259,7 @@ impl<'a> LoadPhases<'a> {
             .filter(|_| plan.catch_up_once)
             .map(|at_ns| DrainRecorder::new(at_ns, self.prepared_records));
         self.event_loop.tally.open_window(start_ns..end_ns);
+        self.event_loop.consumers.iter_mut().for_each(|consumer| consumer.schedule(start_ns..end_ns));
         self.event_loop.send_until(end_ns);
         self.update_budget();
 
@@ -239,7 +273,7 @@ impl<'a> LoadPhases<'a> {
 
             if catch_up_ns.take_if(|at_ns| now >= *at_ns).is_some() {
                 let role = if plan.catch_up_once { Role::CatchUpOnce } else { Role::CatchUp };
-                self.add_consumers(role, 1, plan.catch_up)?;
+                self.add_consumers(role, &[ConsumerGroup::plain(plan, plan.catch_up)])?;
             }
             if now < end_ns {
                 self.check_backlog(now);
@@ -321,12 +355,14 @@ impl<'a> LoadPhases<'a> {
         let mut groups = if self.plan.mode == Mode::Produce { 0 } else { self.plan.groups };
         // Also read everything back after a leader change, because records that were read earlier may have been
         // truncated since.
-        if (groups == 0 || produced.leader_changed) && self.plan.read_back && !produced.stopped {
+        let is_wanted = (groups == 0 || produced.leader_changed) && self.plan.read_back;
+        if (is_wanted || self.plan.has_unread_topic()) && !produced.stopped {
             self.event_loop.enter(Phase::ReadBack, now_ns(), Duration::ZERO);
             let consumers = READ_BACK_CONSUMERS * self.plan.slice().count;
             let consumers =
                 if self.plan.worker.is_some() { consumers } else { consumers.max(self.plan.threads) };
-            self.add_consumers(Role::ReadBack, 1, consumers.min(self.plan.total_partitions()))?;
+            let group = ConsumerGroup::plain(self.plan, consumers.min(self.plan.total_partitions()));
+            self.add_consumers(Role::ReadBack, &[group])?;
             groups += 1;
         }
         // With acks=0 the end offsets are unknown, so wait for a number of records instead.
@@ -340,9 +376,9 @@ impl<'a> LoadPhases<'a> {
         let is_caught_up =
             |this: &EventLoop<'_>| this.consumers.iter().all(|c| c.is_caught_up(&this.tally.ends));
         // Wait longer with share groups, which may get no records until the locks of a lost session expire.
-        let quiet_max = QUIET_MAX
-            + self.plan.fetch.max_wait
-            + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
+        let lock_wait = if self.has_share_groups() { RECORD_LOCK_DURATION } else { Duration::ZERO };
+        let fetch_wait = self.groups.iter().map(|group| group.settings.fetch.max_wait).max();
+        let quiet_max = QUIET_MAX + fetch_wait.unwrap_or_default() + lock_wait;
         let mut progress = ReadProgress::new(quiet_max);
 
         loop {
@@ -397,6 +433,7 @@ impl<'a> LoadPhases<'a> {
         SliceResult {
             totals: Totals {
                 breakdown: tally.recorder.breakdown().with_topics(&run.topics),
+                named: tally.recorder.named.as_ref().map(|named| named.stats.clone()),
                 ..tally.totals(run, meter.usage())
             },
             evidence: Some(tally.checker.evidence(&tally.ledgers, self.read_end)),

@@ -19,7 +19,9 @@ impl Plan {
         }
     }
 
-    pub(super) fn partition_count(&self, topic: usize) -> usize {
+    /// Returns the number of partitions of the topic with this index.
+    #[must_use]
+    pub fn partition_count(&self, topic: usize) -> usize {
         self.partition_range(topic..topic + 1).len()
     }
 
@@ -41,13 +43,20 @@ impl Plan {
         }
     }
 
-    /// The name of each topic. A single topic has no suffix.
+    /// The name of each topic. Its suffix is its profile's name or its index, which a single topic does not need.
     #[must_use]
     pub fn topic_names(&self) -> Vec<String> {
-        match self.topics {
-            1 => vec![self.topic.clone()],
-            topics => (0..topics).map(|index| format!("{}-{index}", self.topic)).collect(),
-        }
+        let name = |index| match self.profile_name(index) {
+            Some(name) => format!("{}-{name}", self.topic),
+            None if self.topics == 1 => self.topic.clone(),
+            None => format!("{}-{index}", self.topic),
+        };
+        (0..self.topics).map(name).collect()
+    }
+
+    /// Returns the partitions of these topics, as indexes across all topics.
+    pub(super) fn partitions_in(&self, topics: &[usize]) -> impl Iterator<Item = usize> {
+        topics.iter().flat_map(|topic| self.partition_range(*topic..topic + 1))
     }
 
     /// Returns the topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one

@@ -8,6 +8,7 @@ use client::connection_config::ConnectionConfig;
 use client::group::GroupProtocol;
 
 pub use super::fetch_limits::FetchLimits;
+use super::group_plan::GroupPlan;
 pub use super::keys::KeySpread;
 pub use super::producer_limits::ProducerLimits;
 use super::profile::TopicProfiles;
@@ -385,8 +386,10 @@ pub struct Plan {
     pub producers: usize,
     /// Number of consumers per group. Each has one connection per leader, and partitions are assigned round-robin.
     pub consumers: usize,
-    /// Number of consumer groups. Each group reads all records.
+    /// Number of consumer groups. Unless they are named, each group reads all records.
     pub groups: usize,
+    /// If not empty, the settings of each of the `groups`. They replace `consumers`, `membership`, `queue` and `fetch`.
+    pub named_groups: Vec<GroupPlan>,
     /// Makes the consumers join real consumer groups. `None` assigns partitions manually and commits nothing.
     pub membership: Option<Membership>,
     /// If set, the consumers join share groups instead of consumer groups.
@@ -464,7 +467,7 @@ impl Plan {
     /// Returns the largest thread count at which every thread of this process still has a client.
     #[must_use]
     pub fn useful_threads(&self) -> usize {
-        let consumers = if self.mode.fetches() { self.groups.saturating_mul(self.consumers) } else { 0 };
+        let consumers = if self.mode.fetches() { self.total_consumers() } else { 0 };
         let producers = if self.mode.produces() { self.producers } else { 0 };
         self.slice().clients(producers.saturating_add(consumers)).len().clamp(1, THREADS_MAX)
     }

@@ -496,13 +496,15 @@ impl Producer {
         is_late: bool,
         now_ns: u64,
     ) -> Result<(), LoadError> {
-        let mut counts = Counts { sends: 1, late_sends: u64::from(is_late), ..Counts::default() };
-        if run.plan.acks == Acks::None {
-            counts.records_in = batches.iter().map(|batch| batch.records).sum();
-            counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
-            tally.records_acked += counts.records_in;
-        }
+        let counts = Counts { sends: 1, late_sends: u64::from(is_late), ..Counts::default() };
         tally.recorder.count_records(batches[0].partition, now_ns, counts);
+        if run.plan.acks == Acks::None {
+            for batch in &batches {
+                let counts = Counts { records_in: batch.records, bytes_in: batch.bytes, ..Counts::default() };
+                tally.recorder.count_written(batch.partition, now_ns, counts);
+                tally.records_acked += batch.records;
+            }
+        }
         self.way.send(node, run, tally, batches)
     }
 

@@ -61,6 +61,8 @@ fn enclosing(ranges: impl Iterator<Item = Sizes>) -> Sizes {
 /// The load on one topic.
 #[derive(Clone, Debug)]
 pub struct TopicProfile {
+    /// A named topic has its own row in the report, and groups can subscribe to it.
+    pub name: Option<String>,
     /// The partition count.
     pub partitions: usize,
     /// The record rate relative to the other topics; 0 for an idle topic.

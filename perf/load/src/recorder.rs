@@ -11,6 +11,7 @@ use super::cluster_events::{ClusterEvent, EventLog};
 use super::interval::{Counts, Interval, LATENCY_NS_MAX, LatencyKind, LatencySet, latency_histogram};
 use super::leader_history::LeaderHistory;
 use super::leaders::Leaders;
+use super::named_stats::NamedRecorder;
 use super::send_delay::SendDelays;
 
 fn record(histogram: &mut Histogram<u64>, value: u64) {
@@ -41,6 +42,7 @@ pub struct Recorder {
     events: EventLog,
     pub(super) send_delays: SendDelays,
     pub(super) drain: Option<DrainRecorder>,
+    pub(super) named: Option<Box<NamedRecorder>>,
 }
 
 impl Recorder {
@@ -64,6 +66,7 @@ impl Recorder {
             events: EventLog::default(),
             send_delays: SendDelays::default(),
             drain: None,
+            named: None,
         }
     }
 
@@ -130,10 +133,41 @@ impl Recorder {
                 record(&mut self.live_response, value);
             }
         }
-        if planned.is_empty() && (1..self.window.end).contains(&sent_ns) && now_ns >= self.window.start {
+        let is_whole_batch =
+            planned.is_empty() && (1..self.window.end).contains(&sent_ns) && now_ns >= self.window.start;
+        if is_whole_batch {
             samples.record(elapsed(sent_ns, now_ns));
         }
         self.breakdown.partitions[partition].add(&samples);
+
+        if let Some(named) = &mut self.named {
+            let measured = planned.iter().copied().filter(|planned_ns| self.window.contains(planned_ns));
+            for from_ns in measured.chain(is_whole_batch.then_some(sent_ns)) {
+                named.response_time(partition, elapsed(from_ns, now_ns));
+            }
+        }
+    }
+
+    /// Whether the run's own figures include the group with this index.
+    pub(super) fn is_in_totals(&self, group: usize) -> bool {
+        self.named.as_ref().is_none_or(|named| named.is_in_totals(group))
+    }
+
+    /// Records the end-to-end latency of a record that a member of `group` began to process at `now_ns`.
+    #[inline]
+    pub(super) fn end_to_end(&mut self, group: usize, partition: usize, planned_ns: u64, now_ns: u64) {
+        if !self.measures(planned_ns) {
+            return;
+        }
+
+        let value = elapsed(planned_ns, now_ns);
+        if let Some(named) = &mut self.named {
+            named.end_to_end(group, partition, value);
+            if !named.is_in_totals(group) {
+                return;
+            }
+        }
+        record(self.current.latency.of_mut(LatencyKind::EndToEnd), value);
     }
 
     /// Adds counts for an event at `now_ns`.
@@ -154,9 +188,27 @@ impl Recorder {
         }
     }
 
-    /// Adjusts the consumer lag by `lag_correction` records; see [`Counts::lag_correction`].
-    pub(super) fn correct_lag(&mut self, now_ns: u64, lag_correction: i64) {
-        self.count(now_ns, Counts { lag_correction, ..Counts::default() });
+    /// Counts records that were written to `partition`.
+    pub(super) fn count_written(&mut self, partition: usize, now_ns: u64, mut counts: Counts) {
+        if let Some(named) = &mut self.named {
+            counts.lag_correction += named.written(partition, &counts, &self.window, now_ns);
+        }
+        self.count_records(partition, now_ns, counts);
+    }
+
+    /// Counts records that a member of `group` read while the producers ran.
+    pub(super) fn count_read(&mut self, group: usize, partition: usize, now_ns: u64, counts: Counts) {
+        if let Some(named) = &mut self.named {
+            named.read(group, partition, &counts, &self.window, now_ns);
+        }
+        if self.is_in_totals(group) {
+            self.count_records(partition, now_ns, counts);
+        }
+    }
+
+    /// Adjusts a group's lag in `partition` by `lag_correction` records; see [`Counts::lag_correction`].
+    pub(super) fn correct_lag(&mut self, group: usize, partition: usize, now_ns: u64, lag_correction: i64) {
+        self.count_read(group, partition, now_ns, Counts { lag_correction, ..Counts::default() });
     }
 
     /// Records the current partition leaders. It must be called before any partition is measured, and whenever
@@ -184,10 +236,14 @@ impl Recorder {
         self.leaders.silent_since(partition, since_ns);
     }
 
-    /// Notes that a group member got a new assignment at `now_ns`, after a pause in reading that began at
+    /// Notes that a member of `group` got a new assignment at `now_ns`, after a pause in reading that began at
     /// `paused_ns`.
-    pub(super) fn rebalanced(&mut self, paused_ns: u64, now_ns: u64) {
-        self.events.record(ClusterEvent::rebalance(paused_ns.min(now_ns)..now_ns), &self.window);
+    pub(super) fn rebalanced(&mut self, group: usize, paused_ns: u64, now_ns: u64) {
+        let pause = paused_ns.min(now_ns)..now_ns;
+        self.events.record(ClusterEvent::rebalance(pause.clone()), &self.window);
+        if let Some(named) = &mut self.named {
+            named.paused(group, pause, &self.window);
+        }
     }
 
     /// The events so far, including partitions that have no leader at `now_ns`.

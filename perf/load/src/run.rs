@@ -14,6 +14,7 @@ use super::clock::CommonClock;
 use super::group::GroupStats;
 use super::keys::Keys;
 use super::leaders::Leaders;
+use super::named_stats::NamedRecorder;
 use super::plan::{Mode, Pace, Plan};
 use super::recorder::{Commits, Recorder};
 use super::throttle::{ThrottleMeter, Throttling};
@@ -96,7 +97,10 @@ impl RunContext {
     /// Builds a group ID. It starts with `prefix`, so that one ACL pattern can cover the run's topics and groups. It
     /// includes the run ID, so that deleting this run's groups cannot affect any other group.
     pub(super) fn group_id(&self, prefix: &str, index: usize) -> String {
-        format!("{prefix}-{:08x}-g{index}", self.id)
+        match self.plan.named_groups.get(index).and_then(|group| group.name.as_deref()) {
+            Some(name) => format!("{prefix}-{:08x}-{name}", self.id),
+            None => format!("{prefix}-{:08x}-g{index}", self.id),
+        }
     }
 
     /// Returns a producer's transactional ID. It starts with the topic name, so that the ACLs for the topic and for
@@ -195,6 +199,7 @@ impl RunCounters {
         let (run_id, plan) = (run.id, &run.plan);
         let mut recorder = Recorder::new(u64::MAX, u64::MAX, plan.interval);
         recorder.observe_leaders(&run.leaders, 0);
+        recorder.named = NamedRecorder::new(plan);
         RunCounters {
             recorder,
             commits: Commits::new(),
@@ -245,6 +250,11 @@ impl RunCounters {
     pub(super) fn totals(&self, run: &RunContext, usage: ThreadUsage) -> Totals {
         let failed_over = (0..self.ends.len()).filter(|partition| run.leaders.were_missed(*partition, 1));
         let started = self.window.start != u64::MAX;
+        let named = &run.plan.named_groups;
+        let has_members =
+            run.plan.membership.is_some() || named.iter().any(|group| group.membership.is_some());
+        let has_queues = run.plan.queue.is_some() || named.iter().any(|group| group.queue.is_some());
+
         Totals {
             records_sent: self.records_sent,
             records_acked: self.records_acked,
@@ -255,8 +265,8 @@ impl RunCounters {
             send_delay: self.recorder.send_delays.samples.clone(),
             started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
             transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
-            groups: run.plan.membership.map(|_| self.group_stats.clone()),
-            share_groups: run.plan.queue.map(|_| self.share_stats),
+            groups: has_members.then(|| self.group_stats.clone()),
+            share_groups: has_queues.then_some(self.share_stats),
             fetch_sessions: self.fetch_sessions,
             was_throttled_earlier: self.produce_throttle.was_throttled_earlier,
             throttling: Throttling {
@@ -273,6 +283,7 @@ impl RunCounters {
             setup: self.setup,
             max_records_per_s: self.max_records_per_s,
             breakdown: self.recorder.breakdown().without_partitions(),
+            named: None,
             events: self.recorder.events(super::clock::now_ns()),
             drain: self.recorder.drain.as_ref().map(|drain| drain.stats.clone()),
             start_backlog: (run.plan.mode == Mode::Both).then(|| self.start_backlog(run.plan.groups)),
@@ -280,7 +291,18 @@ impl RunCounters {
     }
 
     fn start_backlog(&self, groups: usize) -> i64 {
+        if let Some(named) = &self.recorder.named {
+            return named.start_backlog;
+        }
         self.recorder.before_window().backlog_growth(groups) - self.records_skipped as i64 * groups as i64
+    }
+
+    /// Leaves the records written so far out of the lag, because no group will read them.
+    pub(super) fn skip_written(&mut self) {
+        self.records_skipped = self.records_acked;
+        if let Some(named) = &mut self.recorder.named {
+            named.skip_written();
+        }
     }
 
     pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut SentSequences {

@@ -10,6 +10,7 @@ use super::breakdown::Breakdown;
 use super::cluster_events::EventLog;
 use super::group::GroupStats;
 use super::interval::latency_histogram;
+use super::named_stats::NamedStats;
 use super::recorder::Commits;
 use super::throttle::Throttling;
 use crate::group::ShareStats;
@@ -107,6 +108,10 @@ pub struct Totals {
     /// The results of the measurement window per broker and per partition.
     #[serde(default)]
     pub breakdown: Breakdown,
+    /// The results per named group and named topic. Like those per partition, they exist only once a generator
+    /// thread has finished.
+    #[serde(default)]
+    pub named: Option<NamedStats>,
     /// Leader changes and rebalances within the window.
     #[serde(default)]
     pub events: EventLog,
@@ -157,6 +162,9 @@ impl Totals {
         self.throttling.add(&other.throttling);
         self.was_throttled_earlier |= other.was_throttled_earlier;
         self.breakdown.add(&other.breakdown);
+        if let Some(named) = &other.named {
+            self.named.get_or_insert_default().add(named);
+        }
         self.events.add(&other.events);
         self.start_backlog =
             self.start_backlog.into_iter().chain(other.start_backlog).reduce(i64::saturating_add);

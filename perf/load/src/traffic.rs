@@ -183,6 +183,7 @@ mod tests {
     #[test]
     fn closed_loop_spreads_batches_over_partitions_for_any_batch_length() {
         let profile = TopicProfile {
+            name: None,
             partitions: 3,
             weight: 1.0,
             partition_weights: Vec::new(),

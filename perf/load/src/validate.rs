@@ -1,7 +1,9 @@
 //! Rejects plans that cannot be carried out, before anything starts.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::group_plan::{GroupPlan, NAMED_MAX, RESTART_PERIOD_MIN};
 use super::plan::{
     Acks, CLIENTS_MAX, DEPTH_MAX, IDEMPOTENT_DEPTH_MAX, KeySpread, Mode, PARTITIONS_MAX, PRODUCERS_MAX, Pace,
     Plan, RECORD_LOCK_DURATION, RTT_MAX, STREAMS_MAX, Stage, THREADS_MAX, TRANSACTION_TIME_MAX,
@@ -12,6 +14,12 @@ use super::stamp::STAMP_BYTES;
 
 const VALUE_BYTES_MAX: usize = 64 << 20;
 const BATCH_RECORDS_MAX: usize = 1 << 20;
+
+/// The longest name of a group or topic profile. It leaves room for the run's prefix in a topic name.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Kafka's default `max.poll.interval.ms`, after which a member that is busy with one record leaves its group.
+const PROCESSING_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The largest `fetch.wait.max.ms` that librdkafka accepts.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
@@ -96,6 +104,24 @@ pub enum PlanError {
     DeliveryTimeout,
     #[error("--fetch-max-wait must be whole milliseconds, and at most {} s", FETCH_WAIT_MAX.as_secs())]
     FetchWait,
+    #[error("group {name}: {reason}")]
+    Group { name: String, reason: Box<PlanError> },
+    #[error(
+        "{0:?} cannot name a group or topic; use a letter followed by letters, digits, - and _, {NAME_BYTES_MAX} at most"
+    )]
+    Name(String),
+    #[error("the name {0} is used twice; an SLO must be able to tell all groups and topics apart")]
+    NameTaken(String),
+    #[error("no topic is named {0:?}; add a [[topic-profile]] with that name")]
+    UnknownTopic(String),
+    #[error("named groups require --mode both and --acks 1 or all")]
+    NamedGroupMode,
+    #[error("processing-time must be at most {} s", PROCESSING_TIME_MAX.as_secs())]
+    SlowProcessing,
+    #[error("restart-every must be at least {} s", RESTART_PERIOD_MIN.as_secs())]
+    RestartPeriod,
+    #[error("restart-every requires the protocol classic or consumer")]
+    RestartProtocol,
 }
 
 fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), PlanError> {
@@ -130,8 +156,8 @@ impl Plan {
         self.check_sizes()?;
         self.check_counts()?;
         self.check_worker()?;
+        self.check_names()?;
         self.check_consumers()?;
-        self.check_queue()?;
         self.check_pace()?;
         self.check_transaction()?;
         let prepared = self.preload_bytes > 0 || matches!(self.pace, Pace::OfMax { .. });
@@ -233,7 +259,7 @@ impl Plan {
         };
         range("--partitions times --producers", streams, 1, STREAMS_MAX)?;
         range("--groups", self.groups, 1, CLIENTS_MAX)?;
-        range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
+        range("--groups times --consumers", self.total_consumers(), 0, CLIENTS_MAX)?;
         range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
         range("--partitions times --producers times --groups", streams * self.groups, 1, STREAMS_MAX)?;
         range("--batch-records", self.batch_records as usize, 1, BATCH_RECORDS_MAX)?;
@@ -260,8 +286,63 @@ impl Plan {
         Err(PlanError::AcrossWorkers { what, advice })
     }
 
+    fn check_names(&self) -> Result<(), PlanError> {
+        range("the number of named groups", self.named_groups.len(), 0, NAMED_MAX)?;
+        range("the number of named topics", self.named_topics().count(), 0, NAMED_MAX)?;
+
+        let mut taken = BTreeSet::new();
+        for name in self.row_names() {
+            let is_valid = name.len() <= NAME_BYTES_MAX
+                && name.starts_with(|first: char| first.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+            if !is_valid {
+                return Err(PlanError::Name(name.to_owned()));
+            }
+            if !taken.insert(name) {
+                return Err(PlanError::NameTaken(name.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
     fn check_consumers(&self) -> Result<(), PlanError> {
-        let fetch = self.fetch;
+        self.check_group(&self.unnamed_group())?;
+        if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
+            return Err(PlanError::CatchUp);
+        }
+
+        // Without acknowledgements the end offsets are unknown, so a group's backlog would look like lost records.
+        if !self.named_groups.is_empty() && (self.mode != Mode::Both || self.acks == Acks::None) {
+            return Err(PlanError::NamedGroupMode);
+        }
+        for group in &self.named_groups {
+            self.check_named_group(group).map_err(|reason| PlanError::Group {
+                name: group.name.clone().unwrap_or_default(),
+                reason: Box::new(reason),
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_named_group(&self, group: &GroupPlan) -> Result<(), PlanError> {
+        range("members", group.members, 1, CLIENTS_MAX)?;
+        let is_known = |wanted: &String| self.named_topics().any(|(_, name)| name == wanted);
+        if let Some(unknown) = group.topics.iter().find(|topic| !is_known(topic)) {
+            return Err(PlanError::UnknownTopic(unknown.clone()));
+        }
+        if group.processing_time > PROCESSING_TIME_MAX {
+            return Err(PlanError::SlowProcessing);
+        }
+
+        match group.restarts {
+            Some(_) if group.membership.is_none() => Err(PlanError::RestartProtocol),
+            Some(restarts) if restarts.period < RESTART_PERIOD_MIN => Err(PlanError::RestartPeriod),
+            _ => self.check_group(group),
+        }
+    }
+
+    fn check_group(&self, group: &GroupPlan) -> Result<(), PlanError> {
+        let fetch = group.fetch;
         range("--fetch-max-bytes", fetch.max_bytes, 0, i32::MAX as usize)?;
         range("--max-partition-fetch-bytes", fetch.partition_max_bytes, 0, i32::MAX as usize)?;
         range("--fetch-min-bytes", fetch.min_bytes, 0, i32::MAX as usize)?;
@@ -269,17 +350,11 @@ impl Plan {
             return Err(PlanError::FetchWait);
         }
 
-        if self.membership.is_some() && self.mode != Mode::Both {
+        if group.membership.is_some() && self.mode != Mode::Both {
             return Err(PlanError::MembershipMode);
         }
-        if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
-            return Err(PlanError::CatchUp);
-        }
-        Ok(())
-    }
 
-    fn check_queue(&self) -> Result<(), PlanError> {
-        let Some(queue) = self.queue else { return Ok(()) };
+        let Some(queue) = group.queue else { return Ok(()) };
         // Require `acks=all`, because the run ends when the share group has no lag, and the lag counts only records
         // below the high watermark.
         if self.mode != Mode::Both || self.acks != Acks::All || self.transaction.is_some() {

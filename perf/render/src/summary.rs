@@ -126,7 +126,8 @@ pub(crate) fn repeated_reads_note(document: &RunReport) -> String {
         && document.throughput.records > 0
         && document.check.found.read > document.check.sent.saturating_mul(document.load.groups.max(1).into());
     let causes = [
-        (document.load.groups > 1, "each consumer group reads every record"),
+        (document.load.groups > 1 && document.per_group.is_empty(), "each consumer group reads every record"),
+        (!document.per_group.is_empty(), "each group's reads count"),
         (
             document.catch_up.is_some() && document.drain.is_none(),
             "catch-up consumers read the preload repeatedly",

@@ -11,7 +11,7 @@ use report::run::document::{RunReport, Validity};
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
 use super::target::Target;
-use super::{BenchArgs, cluster, describe, outcome, tail};
+use super::{BenchArgs, cluster, describe, named_rows, outcome, tail};
 
 /// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
 pub(super) fn description(
@@ -65,6 +65,8 @@ pub(super) fn description(
         end_to_end_us: None,
         fetch_us: None,
         per_broker: Vec::new(),
+        per_group: Vec::new(),
+        per_topic: Vec::new(),
         slowest_partitions: Vec::new(),
         consumer_lag: None,
         replicas: None,
@@ -126,6 +128,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
     document.load.max_records_per_s = outcome.max_records_per_s;
     outcome::fill(&mut document, outcome, plan);
     tail::fill(&mut document, outcome, plan);
+    named_rows::fill(&mut document, outcome, plan);
     Run { document, latency: outcome.measured.latency.clone(), intervals: outcome.measured.intervals.clone() }
 }
 

@@ -79,7 +79,10 @@ fn generator_label(plan: &Plan) -> String {
 
 fn consumers_label(plan: &Plan) -> String {
     let counted = |count: usize, noun| units::counted(count as u64, noun);
-    let members = counted(plan.consumers * plan.groups, "consumer");
+    let members = counted(plan.total_consumers(), "consumer");
+    if !plan.named_groups.is_empty() {
+        return format!("{members} in {}", counted(plan.groups, "named group"));
+    }
     if plan.queue.is_some() {
         return format!("{members} in {}", counted(plan.groups, "share group"));
     }

@@ -8,6 +8,7 @@ use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
 use serde::Deserialize;
 use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg};
 
+use super::named_group::{self, GroupArg};
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
 use crate::quantity::{AcksArg, RatePlan, RecordSizes, ThreadsArg, TransactionSizeArg, pairs};
@@ -105,7 +106,7 @@ pub struct LoadOptions {
     #[arg(long, value_name = "N")]
     pub partitions: Option<usize>,
     /// Add a topic with its own load, such as "partitions=12 weight=3"; repeat it for each topic. The other keys are
-    /// partition-weights, producers, record-size, batch-records, burst-batches, compression and random-share
+    /// name, partition-weights, producers, record-size, batch-records, burst-batches, compression and random-share
     #[arg(long, value_name = "KEY=VALUE ...")]
     #[serde(default)]
     pub topic_profile: Vec<TopicProfileArg>,
@@ -118,6 +119,12 @@ pub struct LoadOptions {
     /// Number of consumer groups; each group reads every record [default: 1]
     #[arg(long, value_name = "N")]
     pub groups: Option<usize>,
+    /// Add a named consumer group with its own row in the report, such as "name=analytics members=3
+    /// processing-time=5ms"; repeat it for each group. The other keys are topics, protocol, start-delay, restart-every,
+    /// commit-on-restart, commit-interval, max-poll-records, release-fraction and the fetch sizes and wait
+    #[arg(long, value_name = "KEY=VALUE ...")]
+    #[serde(default, deserialize_with = "named_group::table")]
+    pub group: Vec<GroupArg>,
     /// Make consumers join their groups with this protocol, and commit offsets or acknowledge records [default: none]
     #[arg(long, value_enum, ignore_case = true, value_name = "PROTOCOL")]
     pub group_protocol: Option<GroupProtocolArg>,

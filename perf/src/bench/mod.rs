@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `load_options` | Options shared by command-line flags and workload files |
 //! | `topic_profile` | Options that differ between the topics of a run |
+//! | `named_group` | Options that differ between the consumer groups of a run |
+//! | `named_rows`, `row_names` | The report's rows for named groups and topics, and the metrics that name them |
 //! | `workload` | Loading and listing workload files |
 //! | `builtin` | Workloads and broker definitions embedded in the binary |
 //! | `omb` | OpenMessaging Benchmark workload and driver files |
@@ -64,6 +66,8 @@ mod live_metrics;
 pub mod load_options;
 mod measurement;
 pub mod merge;
+pub mod named_group;
+mod named_rows;
 pub mod omb;
 mod outcome;
 pub mod pairs;
@@ -73,6 +77,7 @@ mod progress;
 mod properties;
 mod replication;
 pub mod resolve;
+mod row_names;
 mod run;
 mod run_floors;
 pub mod self_check;

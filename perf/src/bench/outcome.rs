@@ -1,5 +1,6 @@
 //! Converts the measurements of a load into sections of the report.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use load::Outcome;
@@ -63,8 +64,11 @@ fn missing_workers(outcome: &Outcome) -> Option<String> {
 
 fn consumer_groups(outcome: &Outcome, plan: &Plan) -> Option<ConsumerGroups> {
     let stats = outcome.groups.as_ref()?;
+    let memberships = plan.named_groups.iter().filter_map(|group| group.membership).chain(plan.membership);
+    let protocols: BTreeSet<String> = memberships.map(|membership| membership.protocol.to_string()).collect();
+
     Some(ConsumerGroups {
-        protocol: plan.membership?.protocol.to_string(),
+        protocol: Vec::from_iter(protocols).join("+"),
         commits: stats.commit.len(),
         commit_errors: stats.commit_errors,
         commit_us: Percentiles::of(Some(&stats.commit)),

@@ -88,6 +88,7 @@ pub struct CompareArgs {
 pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
     let mut loads = variants(args, known)?;
+    super::workload::check_metric_scopes(&args.bench, &args.metric)?;
     experiment::check_options_apply(&args.bench, &loads.iter().map(|(_, load)| load).collect::<Vec<_>>())?;
     input_notes::print_for_settings(loads.iter().map(|(_, load)| load), known);
 

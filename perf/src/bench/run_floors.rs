@@ -138,6 +138,7 @@ pub(crate) fn generator_ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64
         transaction: None,
         membership: None,
         queue: None,
+        named_groups: Vec::new(),
         existing_topic: false,
         worker: None,
         stages: Vec::new(),

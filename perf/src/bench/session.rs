@@ -172,7 +172,7 @@ impl BenchSession {
             // and has no group coordinator.
             (plan.read_back, plan.catch_up) = (false, 0);
             plan.preload_remote = false;
-            if plan.membership.take().is_some() || plan.queue.take().is_some() {
+            if plan.remove_group_settings() {
                 terminal::note("note    consumers do not join groups or commit on the null broker");
             }
             plan.preload_bytes =
@@ -223,6 +223,7 @@ impl BenchSession {
 
     /// Sets the duration and the warm-up, unless flags or the workload specify them.
     pub(super) fn default_times(&self, load_options: &mut LoadOptions, window: Duration, warm_up: Duration) {
+        let window = super::named_group::default_duration(load_options, &self.file, window);
         load_options.duration = load_options.duration.or(self.file.duration).or(Some(DurationArg(window)));
         load_options.warmup = load_options.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }

@@ -111,6 +111,8 @@ impl SideOverrides {
         let overrides = LoadOptions::from_arg_matches(&matches)?;
         args.load_options.topic_profile =
             args.load_options.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
+        args.load_options.group =
+            args.load_options.group.into_iter().map(|group| group.without(&overrides)).collect();
         args.load_options.override_with(&matches)?;
         args.load_options.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
         args.load_options.topic_config.extend(self.topic.iter().cloned());

@@ -21,7 +21,7 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     report.slowest_partitions = slowest_partitions(outcome);
     report.consumer_lag = outcome
         .start_backlog
-        .map(|backlog| ConsumerLag::of(backlog, plan.groups, &outcome.measured.intervals));
+        .map(|backlog| ConsumerLag::of(backlog, plan.groups_in_totals(), &outcome.measured.intervals));
     report.events.retain(|event| event.kind == EventKind::Command);
     report.events.extend(outcome.events.iter().map(event));
 }

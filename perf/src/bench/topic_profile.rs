@@ -16,6 +16,8 @@ use crate::quantity::RecordSizes;
 #[derive(Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct TopicProfileArg {
+    /// The name by which groups, SLOs and the report refer to the topic.
+    pub name: Option<String>,
     /// The partition count.
     pub partitions: Option<usize>,
     /// The record rate relative to the other topics; 1 by default.
@@ -61,6 +63,7 @@ impl TopicProfileArg {
         let distribution = |sizes: &RecordSizes| Distribution::new(sizes.bounds(), sizes.weights());
         let default_sizes = || Distribution::new(plan.sizes, plan.size_weights.clone());
         TopicProfile {
+            name: self.name.clone(),
             partitions: self
                 .partitions
                 .or(self.partition_weights.as_ref().map(Vec::len))
@@ -103,8 +106,13 @@ pub(super) fn codec_names(plan: &Plan) -> String {
     names.join("+")
 }
 
-fn value<T: FromStr<Err: Display>>(key: &str, text: &str) -> Result<Option<T>, String> {
+pub(super) fn value<T: FromStr<Err: Display>>(key: &str, text: &str) -> Result<Option<T>, String> {
     text.parse().map(Some).map_err(|error| format!("invalid {key}: {error}"))
+}
+
+/// Appends ` KEY=VALUE` if there is a value.
+pub(super) fn pair(f: &mut fmt::Formatter<'_>, key: &str, value: Option<impl Display>) -> fmt::Result {
+    value.map_or(Ok(()), |value| write!(f, " {key}={value}"))
 }
 
 impl FromStr for TopicProfileArg {
@@ -115,6 +123,7 @@ impl FromStr for TopicProfileArg {
         for pair in text.split_whitespace() {
             let (key, text) = pair.split_once('=').ok_or_else(|| format!("{pair:?} is not KEY=VALUE"))?;
             match key {
+                "name" => arg.name = Some(text.to_owned()),
                 "partitions" => arg.partitions = value(key, text)?,
                 "weight" => arg.weight = value(key, text)?,
                 "partition-weights" => {
@@ -136,11 +145,9 @@ impl FromStr for TopicProfileArg {
 
 impl Display for TopicProfileArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fn pair(f: &mut fmt::Formatter<'_>, key: &str, value: Option<impl Display>) -> fmt::Result {
-            value.map_or(Ok(()), |value| write!(f, " {key}={value}"))
-        }
         let weights: Vec<String> = self.partition_weights.iter().flatten().map(f64::to_string).collect();
         write!(f, "weight={}", self.weight.unwrap_or(1.0))?;
+        pair(f, "name", self.name.as_ref())?;
         pair(f, "partitions", self.partitions)?;
         pair(f, "partition-weights", (!weights.is_empty()).then(|| weights.join(",")))?;
         pair(f, "producers", self.producers)?;

@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::{Args, Command};
+use report::compare::metric;
 use text::exit::UsageError;
 
 use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
-use super::{BenchArgs, builtin, client_config, input_notes, omb};
+use super::row_names::RowNames;
+use super::{BenchArgs, builtin, client_config, input_notes, named_group, omb};
 
 /// Maximum size of a workload file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -131,11 +133,21 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     Ok(file)
 }
 
-/// Refuses options that contradict the topic profiles, or need a group protocol which the load does not use.
+/// Refuses options that contradict the topic profiles or named groups, or need a group protocol which the load does not use.
 pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::Result<()> {
     let profiles = if flags.topic_profile.is_empty() { &file.topic_profile } else { &flags.topic_profile };
     if !profiles.is_empty() && flags.topics.or(file.topics).is_some_and(|topics| topics != profiles.len()) {
         bail!(UsageError::new("each topic profile is one topic; remove --topics or the key topics"));
+    }
+
+    named_group::check(flags, file).map_err(UsageError::new)?;
+    let names = RowNames::of(flags, file);
+    names.check().map_err(UsageError::new)?;
+    for slo in flags.slo.iter().chain(&file.slo) {
+        names.check_metric(slo.path()).map_err(|why| UsageError::new(format!("SLO {slo}: {why}")))?;
+    }
+    if !named_group::given(flags, file).is_empty() {
+        return Ok(());
     }
 
     let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
@@ -153,6 +165,18 @@ pub(crate) fn check_options(flags: &LoadOptions, file: &LoadOptions) -> anyhow::
         bail!(UsageError::new(
             "--processing-time, --max-poll-records and --release-fraction require --group-protocol share"
         ));
+    }
+    Ok(())
+}
+
+/// Refuses `--metric` names that are about a group or topic which the load does not have.
+pub(super) fn check_metric_scopes(args: &BenchArgs, metrics: &[String]) -> anyhow::Result<()> {
+    let path = args.workload.as_deref().filter(|path| !text::input::is_yaml(path));
+    let file = path.map(read).transpose()?.unwrap_or_default();
+    let names = RowNames::of(&args.load_options, &file);
+
+    for (name, spec) in metrics.iter().filter_map(|name| metric::lookup(name)) {
+        names.check_metric(&spec.path).map_err(|why| UsageError::new(format!("--metric {name}: {why}")))?;
     }
     Ok(())
 }

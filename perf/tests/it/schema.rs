@@ -13,7 +13,8 @@ const REFERENCES_MAX: usize = 4;
 
 /// Returns each key of a report that has every section, with its value. `[]` in a path stands for a list's elements.
 fn sample_keys() -> BTreeMap<String, Value> {
-    let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
+    let run = sample::distributed::with_named_rows(sample::distributed::run(7));
+    let run = sample::with_drain(run).with_derived_fields();
     let mut keys = BTreeMap::new();
     collect(&serde_json::json!(run.document), "", &mut keys);
     keys

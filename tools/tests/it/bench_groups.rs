@@ -118,6 +118,39 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
 }
 
 #[test]
+fn slow_restarting_groups_have_their_own_rows_and_lose_nothing() {
+    const WORKLOAD: &str = "rate = 400\nwarmup = '0s'\nduration = '2500ms'\nthreads = 2\npartitions = 2
+        [[topic-profile]]\nname = 'orders'
+        [[topic-profile]]\nname = 'clicks'
+        [group.classic]\ntopics = ['clicks']\nmembers = 1\nprocessing-time = '50ms'\nrestart-every = '1s'
+        [group.crashing]\ntopics = ['clicks']\nmembers = 1\nprotocol = 'consumer'\nrestart-every = '1s'
+        commit-on-restart = false
+        [group.fast]\ntopics = ['orders']
+        [group.jobs]\ntopics = ['clicks']\nprotocol = 'share'\nprocessing-time = '50ms'\nstart-delay = '1s'";
+    let dir = directory();
+    let (_broker, address) = start_broker();
+    let workload = dir.path().join("groups.toml");
+    let out = dir.path().join("out");
+    std::fs::write(&workload, WORKLOAD).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["bench", "-b", &address, "--slo", "classic.lag < 1", "--slo", "fast.lost <= 0"]);
+    command.arg("--workload").arg(&workload).arg("--out").arg(&out);
+    let report = Bench(command.stdout(Stdio::null()).spawn().expect("the binary runs")).report(&out);
+
+    let [classic, crashing, fast, jobs] = &report.per_group[..] else { panic!("{:?}", report.per_group) };
+    assert!(report.check.found.clean() && report.check.found.unchecked == 0, "{:?}", report.check);
+    assert!(report.per_group.iter().all(|group| group.lost == Some(0)));
+    assert!(classic.restarts > 0 && classic.rebalance_s > 0.0 && classic.redelivered == 0, "{classic:?}");
+    assert!(crashing.restarts > 0 && crashing.redelivered > 0, "{crashing:?}");
+    assert!(fast.restarts == 0 && fast.in_totals && !jobs.in_totals);
+    assert_eq!(report.end_to_end_us, fast.end_to_end_us);
+    assert_eq!(report.per_topic[0].end_to_end_us, fast.end_to_end_us);
+    assert_eq!(report.slo.iter().map(|slo| slo.held).collect::<Vec<_>>(), [false, true]);
+    assert!(groups(&address, "list").is_empty());
+}
+
+#[test]
 fn share_groups_accept_every_record_and_count_redeliveries() {
     let dir = directory();
     let (_broker, address) = start_broker();

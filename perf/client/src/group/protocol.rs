@@ -5,9 +5,6 @@ use wire::{ErrorCode, consumer_group_heartbeat, leave_group};
 use super::requests::MemberIdentity;
 use crate::{Client, ClientError};
 
-/// The member epoch with which a KIP-848 member leaves.
-const LEAVE_EPOCH: i32 = -1;
-
 /// Kafka's `group.protocol`.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
@@ -39,11 +36,5 @@ pub fn leave(
     if protocol == GroupProtocol::Classic {
         return Ok(client.call::<_, leave_group::Response<'_>>(&member.leave())?.error_code);
     }
-    let request = consumer_group_heartbeat::Request {
-        group_id: &member.group,
-        member_id: &member.member_id,
-        member_epoch: LEAVE_EPOCH,
-        ..consumer_group_heartbeat::Request::default()
-    };
-    Ok(client.call::<_, consumer_group_heartbeat::Response<'_>>(&request)?.error_code)
+    Ok(client.call::<_, consumer_group_heartbeat::Response<'_>>(&member.consumer_leave())?.error_code)
 }

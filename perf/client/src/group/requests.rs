@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, offset_fetch, sync_group};
+use wire::{
+    ErrorCode, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_commit, offset_fetch,
+    sync_group,
+};
 
 /// The last OffsetFetch version that identifies topics by name.
 pub const OFFSET_FETCH_BY_NAME: i16 = 9;
@@ -11,6 +14,9 @@ pub const OFFSET_FETCH_BY_NAME: i16 = 9;
 const ASSIGNOR: &str = "range";
 
 const PROTOCOL_TYPE: &str = "consumer";
+
+/// The member epoch with which a KIP-848 member leaves.
+const LEAVE_EPOCH: i32 = -1;
 
 /// The fields that identify a member in its requests.
 #[derive(Clone, Debug)]
@@ -94,6 +100,17 @@ impl MemberIdentity {
     pub fn leave(&self) -> leave_group::Request<'_> {
         let member = leave_group::Member { member_id: &self.member_id, ..leave_group::Member::default() };
         leave_group::Request { group_id: &self.group, member_id: &self.member_id, members: vec![member] }
+    }
+
+    /// Builds the heartbeat with which a KIP-848 member leaves.
+    #[must_use]
+    pub fn consumer_leave(&self) -> consumer_group_heartbeat::Request<'_> {
+        consumer_group_heartbeat::Request {
+            group_id: &self.group,
+            member_id: &self.member_id,
+            member_epoch: LEAVE_EPOCH,
+            ..consumer_group_heartbeat::Request::default()
+        }
     }
 }
 

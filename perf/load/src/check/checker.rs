@@ -47,6 +47,7 @@ pub struct Checker {
     now_ns: u64,
     existing_topic: bool,
     groups: BTreeSet<ReaderGroup>,
+    subscriptions: Vec<(usize, SequenceSet)>,
     sessions: Vec<Session>,
     queue_ids: BTreeMap<(ReaderGroup, u32), QueueId>,
     queues: Vec<QueueEvidence>,
@@ -69,6 +70,7 @@ impl Checker {
             now_ns: 0,
             existing_topic,
             groups,
+            subscriptions: Vec::new(),
             sessions,
             queue_ids: BTreeMap::new(),
             queues: Vec::new(),
@@ -110,6 +112,13 @@ impl Checker {
     /// assignment.
     pub fn expect_group(&mut self, group: ReaderGroup) {
         self.groups.insert(group);
+    }
+
+    /// Declares that the consumer group or share group with this index reads only some partitions.
+    pub fn subscribe(&mut self, group: usize, partitions: impl Iterator<Item = usize>) {
+        let mut subscribed = SequenceSet::default();
+        partitions.for_each(|partition| subscribed.insert(partition as u64..partition as u64 + 1));
+        self.subscriptions.push((group, subscribed));
     }
 
     /// Notes that a consumer starts reading a partition at `offset`. `origin` is the offset at which its group first
@@ -314,6 +323,7 @@ impl Checker {
             ended_ns: self.now_ns,
             sent: ledgers.to_vec(),
             groups: self.groups.iter().copied().collect(),
+            subscriptions: self.subscriptions.clone(),
             sessions: self.sessions.iter().map(snapshot).collect(),
             queues: self.queue_ids.iter().map(|(key, id)| (*key, queue(key.1, id))).collect(),
             stalled: end == ReadEnd::Stalled,

@@ -8,6 +8,7 @@ use super::backlog::BacklogBound;
 use super::ledger::SentSequences;
 use super::queue::{self, QueueEvidence};
 use super::retention::{LegacyExpiry, Retention};
+use super::sequence_set::SequenceSet;
 use super::span::Span;
 use super::verdict::{DataCheckCounts, PartitionCheck, ReadEnd, Scope};
 
@@ -37,6 +38,14 @@ pub enum ReaderGroup {
 }
 
 impl ReaderGroup {
+    /// The index of a group that reads while the producers run.
+    pub(crate) fn index(self) -> Option<usize> {
+        match self {
+            ReaderGroup::Tail { index, .. } | ReaderGroup::Share { index, .. } => Some(index),
+            ReaderGroup::Repeat(_) | ReaderGroup::ReadBack => None,
+        }
+    }
+
     fn scope(self) -> Scope {
         match self {
             ReaderGroup::Tail { skips_prepared: true, .. }
@@ -80,6 +89,9 @@ pub struct Evidence {
     /// The sequence numbers that were sent, as (partition, producer, sequence numbers).
     pub(super) sent: Vec<(u32, u32, SentSequences)>,
     pub(super) groups: Vec<ReaderGroup>,
+    /// The partitions of each group that reads only some topics, with the group's index.
+    #[serde(default)]
+    pub(super) subscriptions: Vec<(usize, SequenceSet)>,
     pub(super) sessions: Vec<SessionEvidence>,
     /// The deliveries to share consumers, by share group and partition.
     #[serde(default)]
@@ -92,10 +104,12 @@ pub struct Evidence {
 }
 
 /// The outcome of the data check.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Verdict {
     /// The result for all groups and partitions.
     pub total: DataCheckCounts,
+    /// The result of each group that read while the producers ran, by its index.
+    pub groups: BTreeMap<usize, DataCheckCounts>,
     /// The records missing from a complete read after the load, if there was one.
     pub read_back_lost: Option<u64>,
     /// Whether there were any consumers.
@@ -143,6 +157,10 @@ impl Evidence {
         self.groups.extend(other.groups);
         self.groups.sort_unstable();
         self.groups.dedup();
+        // Every thread declares the same subscriptions.
+        if self.subscriptions.is_empty() {
+            self.subscriptions = other.subscriptions;
+        }
         self.sessions.extend(other.sessions);
         self.queues.extend(other.queues);
         self.stalled |= other.stalled;
@@ -173,7 +191,12 @@ impl Evidence {
 
         for group in &self.groups {
             let mut counts = DataCheckCounts::default();
+            let subscription = self.subscriptions.iter().find(|(index, _)| group.index() == Some(*index));
             for (partition, sent) in &sent {
+                if subscription.is_some_and(|(_, partitions)| !partitions.contains(u64::from(*partition))) {
+                    continue;
+                }
+
                 let sessions = sessions.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
                 let check = PartitionCheck {
                     sent,
@@ -194,6 +217,7 @@ impl Evidence {
                 counts.add(&found);
                 by_partition.entry(*partition).or_default().add(check.scope, &found);
             }
+            verdict.groups.extend(group.index().map(|index| (index, counts)));
             if *group == ReaderGroup::ReadBack && has_all_reads && counts.unchecked == 0 {
                 verdict.read_back_lost = Some(counts.lost);
             }

@@ -38,7 +38,7 @@ impl SequenceSet {
         }
     }
 
-    pub(super) fn add(&mut self, other: &SequenceSet) {
+    pub(crate) fn add(&mut self, other: &SequenceSet) {
         other.ranges().for_each(|range| self.insert(range));
     }
 
@@ -56,6 +56,10 @@ impl SequenceSet {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, sequence: u64) -> bool {
+        self.gaps(sequence..sequence + 1).is_empty()
     }
 
     pub(crate) fn count(&self) -> u64 {

@@ -1,10 +1,13 @@
 //! Decides which partitions a consumer reads, or which group it joins.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::check::{Checker, ReaderGroup};
 use crate::group::member::{Member, MemberConfig};
 use crate::group::positions::{Position, Positions};
+use crate::group_plan::GroupPlan;
+use crate::plan::Plan;
 use crate::run::RunContext;
 
 /// A consumer's purpose, which determines what it measures.
@@ -34,15 +37,50 @@ impl Role {
     }
 }
 
+/// The settings and topics that the consumers of a group share.
+#[derive(Debug)]
+pub(crate) struct ConsumerGroup {
+    pub(crate) settings: GroupPlan,
+    /// The indexes of the subscribed topics, in ascending order.
+    pub(crate) topics: Rc<[usize]>,
+}
+
+impl ConsumerGroup {
+    fn new(plan: &Plan, settings: GroupPlan) -> Rc<ConsumerGroup> {
+        let topics = (0..plan.topics).filter(|topic| plan.subscribes(&settings, *topic)).collect();
+        Rc::new(ConsumerGroup { settings, topics })
+    }
+
+    /// The groups of the plan, by index.
+    pub(crate) fn all(plan: &Plan) -> Vec<Rc<ConsumerGroup>> {
+        if plan.named_groups.is_empty() {
+            return vec![ConsumerGroup::new(plan, plan.unnamed_group()); plan.groups];
+        }
+        plan.named_groups.iter().map(|group| ConsumerGroup::new(plan, group.clone())).collect()
+    }
+
+    /// An extra group that reads all topics at full speed, with manually assigned partitions.
+    pub(crate) fn plain(plan: &Plan, members: usize) -> Rc<ConsumerGroup> {
+        let settings = GroupPlan {
+            members,
+            membership: None,
+            queue: None,
+            processing_time: Duration::ZERO,
+            ..plan.unnamed_group()
+        };
+        ConsumerGroup::new(plan, settings)
+    }
+}
+
 /// A consumer's role, group and start offsets in the workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConsumerAssignment<'a> {
     pub(crate) role: Role,
+    pub(crate) group: &'a Rc<ConsumerGroup>,
     /// The index of the consumer's group among the groups with the same role.
-    pub(crate) group: usize,
-    /// The consumer's index in its group. This index and the group size `of` count the consumers of all workers.
+    pub(crate) group_index: usize,
+    /// The consumer's index in its group, which counts the consumers of all workers.
     pub(crate) index: usize,
-    pub(crate) of: usize,
     /// The start offset of each partition.
     pub(crate) from: &'a [i64],
     /// Whether `from` is after the records that were written before the load.
@@ -57,49 +95,58 @@ pub(crate) struct ConsumerAssignment<'a> {
 impl ConsumerAssignment<'_> {
     pub(super) fn reader_group(&self) -> ReaderGroup {
         match self.role {
-            Role::Tail => ReaderGroup::Tail { index: self.group, skips_prepared: self.skips_prepared },
-            Role::Again | Role::CatchUp | Role::CatchUpOnce => ReaderGroup::Repeat(self.group),
+            Role::Tail => ReaderGroup::Tail { index: self.group_index, skips_prepared: self.skips_prepared },
+            Role::Again | Role::CatchUp | Role::CatchUpOnce => ReaderGroup::Repeat(self.group_index),
             Role::ReadBack => ReaderGroup::ReadBack,
         }
     }
 
     /// Returns the consumer's partitions and start offsets when partitions are assigned manually, without a group.
     pub(super) fn positions(&self, run: &RunContext, checker: &mut Checker) -> Positions {
+        let members = self.group.settings.members;
+        let partitions: Vec<usize> = if self.group.topics.len() == run.plan.topics {
+            run.plan.assigned_to(self.index, members).collect()
+        } else {
+            run.plan.partitions_in(&self.group.topics).skip(self.index).step_by(members).collect()
+        };
+
         let mut positions = Positions::default();
-        for partition in run.plan.assigned_to(self.index, self.of) {
+        for partition in partitions {
             let (offset, until) = (self.from[partition], self.until.map_or(i64::MAX, |ends| ends[partition]));
             if offset < until {
                 let session = checker.assign(self.reader_group(), partition, offset, offset);
-                positions.insert(partition, Position { session, offset, until });
+                positions.insert(partition, Position::new(session, offset, until));
             }
         }
         positions
     }
 
-    /// The group member, if the plan uses real consumer groups.
+    /// The group member, if the consumer joins a real consumer group.
     pub(super) fn member(&self, run: &RunContext) -> Option<Member> {
         let plan = &run.plan;
-        let membership = plan.membership.filter(|_| self.role == Role::Tail)?;
-        let (prefix, topics, members) = if membership.per_topic {
-            let topics = plan.topics_of(self.index, self.of);
-            (
-                run.topics.name(topics.start),
-                topics,
-                (self.of - self.index % plan.topics).div_ceil(plan.topics),
-            )
+        let settings = &self.group.settings;
+        let membership = settings.membership?;
+        let (prefix, topics, members): (_, Rc<[usize]>, _) = if membership.per_topic {
+            let topics = plan.topics_of(self.index, settings.members);
+            let members = (settings.members - self.index % plan.topics).div_ceil(plan.topics);
+            (run.topics.name(topics.start), topics.collect(), members)
         } else {
-            (plan.topic.as_str(), 0..plan.topics, self.of)
+            (plan.topic.as_str(), Rc::clone(&self.group.topics), settings.members)
         };
-        let partitions = plan.partition_range(topics.clone());
+
+        let starts = plan.partitions_in(&topics).map(|partition| (partition, self.from[partition]));
+        let origins = starts.filter(|(_, offset)| *offset > 0).collect();
         Some(Member::new(MemberConfig {
             membership,
-            group_id: run.group_id(prefix, self.group),
+            group_id: run.group_id(prefix, self.group_index),
+            group_index: self.group_index,
             reader_group: self.reader_group(),
             index: self.index,
             members,
+            is_round_robin: plan.profiles.is_some() && topics.len() > 1 && !membership.per_topic,
             topics,
-            is_round_robin: plan.profiles.is_some() && plan.topics > 1 && !membership.per_topic,
-            origins: partitions.map(|p| (p, self.from[p])).filter(|(_, offset)| *offset > 0).collect(),
+            restarts: settings.restarts,
+            origins,
         }))
     }
 }

@@ -7,11 +7,12 @@ use wire::{
 
 use super::assignment::Role;
 use super::fetch_session::{FINAL_EPOCH, FetchSession};
-use super::records::RecordReader;
+use super::log_worker::LogWorker;
+use super::records::{Reading, RecordReader};
 use crate::LoadError;
 use crate::clock::now_ns;
 use crate::group::positions::{PartitionHandle, Positions};
-use crate::plan::Acks;
+use crate::plan::{Acks, FetchLimits};
 use crate::run::{RunContext, RunCounters};
 
 /// The number of partitions per Fetch request when the data check reads the log after the load. Brokers respond
@@ -42,7 +43,9 @@ pub(super) struct FetchEffects {
 
 #[derive(Debug)]
 pub(super) struct Fetcher {
-    role: Role,
+    node: usize,
+    reading: Reading,
+    limits: FetchLimits,
     /// The partitions to fetch, in request order.
     partitions: Vec<PartitionHandle>,
     /// Partitions to add to `partitions` when the next request is built.
@@ -58,9 +61,11 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) fn new(role: Role, uses_session: bool) -> Fetcher {
+    pub(super) fn new(node: usize, reading: Reading, limits: FetchLimits, uses_session: bool) -> Fetcher {
         Fetcher {
-            role,
+            node,
+            reading,
+            limits,
             partitions: Vec::new(),
             added: Vec::new(),
             out_of_range: Vec::new(),
@@ -108,9 +113,9 @@ impl Fetcher {
             self.partitions.sort_unstable_by_key(|(partition, _)| *partition);
         }
 
-        let stops_at_end = self.role == Role::ReadBack && run.plan.acks != Acks::None;
+        let stops_at_end = self.reading.role == Role::ReadBack && run.plan.acks != Acks::None;
         self.partitions.retain(|handle| {
-            positions.get(*handle).is_some_and(|position| match self.role {
+            positions.get(*handle).is_some_and(|position| match self.reading.role {
                 Role::CatchUpOnce => position.offset < position.until,
                 _ => !stops_at_end || position.offset < ends[handle.0],
             })
@@ -124,8 +129,7 @@ impl Fetcher {
     }
 
     fn encode_fetch(&mut self, limit: usize, positions: &Positions, run: &RunContext, out: &mut Writer) {
-        let limits =
-            if self.role == Role::ReadBack { run.plan.fetch.for_read_back() } else { run.plan.fetch };
+        let limits = self.limits;
         let offset = |handle| positions.get(handle).expect("revoked partitions were removed").offset;
         let mut listed: Vec<_> =
             self.partitions.iter().take(limit).map(|handle| (handle.0, offset(*handle))).collect();
@@ -216,6 +220,7 @@ impl Fetcher {
         &mut self,
         frame: &[u8],
         positions: &mut Positions,
+        worker: Option<&mut LogWorker>,
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<FetchEffects, LoadError> {
@@ -233,6 +238,7 @@ impl Fetcher {
                 &fetch::Response::decode(version, &mut reader)?,
                 (sent_ns, received_ns),
                 positions,
+                worker,
                 run,
                 tally,
             )?
@@ -256,6 +262,7 @@ impl Fetcher {
         response: &fetch::Response<'_>,
         (sent_ns, received_ns): (u64, u64),
         positions: &mut Positions,
+        mut worker: Option<&mut LogWorker>,
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<FetchEffects, LoadError> {
@@ -279,8 +286,9 @@ impl Fetcher {
         if response.error_code.is_err() {
             return Err(failure(response.error_code, tally));
         }
-        let samples_lag = self.role == Role::Tail && run.plan.membership.is_some() && measured;
-        let mut records = RecordReader::new(run, self.role, received_ns);
+        let samples_lag =
+            self.reading.is_member && measured && tally.recorder.is_in_totals(self.reading.group);
+        let mut records = RecordReader::new(run, self.reading, received_ns);
         let (mut effects, mut cursor) = (FetchEffects::default(), 0);
         for topic in &response.responses {
             let index = run.topics.find(&topic.topic, topic.topic_id).ok_or(NOT_REQUESTED)?;
@@ -295,7 +303,11 @@ impl Fetcher {
                 match data.error_code {
                     ErrorCode::None => {
                         let before = position.offset;
-                        records.read(handle.0, data.records.as_bytes().unwrap_or_default(), position, tally);
+                        let bytes = data.records.as_bytes().unwrap_or_default();
+                        match worker.as_deref_mut() {
+                            Some(worker) => records.hold(handle, self.node, bytes, worker, tally),
+                            None => records.read(handle.0, bytes, position, tally),
+                        }
                         effects.advanced |= position.offset != before;
                         if samples_lag && self.session.is_none() {
                             tally.group_stats.record_lag(data.high_watermark, before);
@@ -339,8 +351,9 @@ impl Fetcher {
                 let Some(position) = positions.get_mut(handle) else { continue };
                 match start.error_code {
                     ErrorCode::None if start.offset >= position.offset => {
-                        if self.role == Role::Tail {
-                            tally.recorder.correct_lag(now_ns(), position.offset - start.offset);
+                        if self.reading.role == Role::Tail {
+                            let correction = position.offset - start.offset;
+                            tally.recorder.correct_lag(self.reading.group, handle.0, now_ns(), correction);
                         }
                         tally.checker.set_time(run.stamp_ns(now_ns()));
                         tally.checker.skip_to(position.session, start.offset.min(position.until));

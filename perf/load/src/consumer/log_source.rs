@@ -2,22 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpStream;
+use std::ops::Range;
 
 use client::group::requests::MemberIdentity;
 use wire::Writer;
 
 use super::assignment::{ConsumerAssignment, Role};
 use super::fetcher::Fetcher;
+use super::log_worker::LogWorker;
+use super::records::{Reading, process_waiting};
 use super::source::RecordSource;
 use crate::check::Checker;
 use crate::group::member::Member;
 use crate::group::positions::{PartitionHandle, Positions};
+use crate::plan::FetchLimits;
 use crate::run::{RunContext, RunCounters};
 use crate::{LoadError, clock};
 
 #[derive(Debug)]
 pub(super) struct LogSource {
-    role: Role,
+    reading: Reading,
+    limits: FetchLimits,
+    /// Set if the consumer has a processing time.
+    worker: Option<LogWorker>,
     uses_sessions: bool,
     positions: Positions,
     member: Option<Box<Member>>,
@@ -39,10 +46,19 @@ impl LogSource {
             Some(_) => Positions::default(),
             None => assignment.positions(run, checker),
         };
+
+        let settings = &assignment.group.settings;
+        let is_read_back = assignment.role == Role::ReadBack;
         LogSource {
-            role: assignment.role,
+            reading: Reading {
+                role: assignment.role,
+                group: assignment.group_index,
+                is_member: member.is_some(),
+            },
+            limits: if is_read_back { settings.fetch.for_read_back() } else { settings.fetch },
+            worker: (!settings.processing_time.is_zero()).then(|| LogWorker::new(settings.processing_time)),
             // The data check's read after the load is not measured, and requests only a few partitions at a time.
-            uses_sessions: run.plan.fetch_sessions && assignment.role != Role::ReadBack,
+            uses_sessions: run.plan.fetch_sessions && !is_read_back,
             positions,
             member,
             fetchers: BTreeMap::new(),
@@ -61,7 +77,7 @@ impl RecordSource for LogSource {
     }
 
     fn on_connect(&mut self, node: usize) {
-        self.fetchers.insert(node, Fetcher::new(self.role, self.uses_sessions));
+        self.fetchers.insert(node, Fetcher::new(node, self.reading, self.limits, self.uses_sessions));
     }
 
     fn on_disconnect(&mut self, node: usize, _: &mut RunCounters) {
@@ -86,7 +102,16 @@ impl RecordSource for LogSource {
         self.member.as_ref().is_none_or(|member| member.is_ready(&self.positions, run))
     }
 
+    fn schedule(&mut self, during: Range<u64>) {
+        if let Some(member) = &mut self.member {
+            member.schedule_restarts(during);
+        }
+    }
+
     fn drain(&mut self) {
+        if let Some(worker) = &mut self.worker {
+            worker.hurry();
+        }
         if let Some(member) = &mut self.member {
             member.drain();
         }
@@ -102,11 +127,18 @@ impl RecordSource for LogSource {
     }
 
     fn next_due_ns(&self, now_ns: u64) -> u64 {
-        self.member.as_ref().map_or(u64::MAX, |member| member.next_due_ns(now_ns))
+        let member_ns = self.member.as_ref().map_or(u64::MAX, |member| member.next_due_ns(now_ns));
+        member_ns.min(self.worker.as_ref().map_or(u64::MAX, LogWorker::next_due_ns))
     }
 
     fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError> {
+        let advanced = self.worker.as_mut().is_some_and(|worker| {
+            process_waiting(worker, self.reading.group, &mut self.positions, run, tally, now_ns)
+        });
         if let Some(member) = &mut self.member {
+            if advanced {
+                member.on_progress(now_ns);
+            }
             member.tick(&mut self.positions, run, tally, now_ns)?;
         }
         self.positions.route(|handle| {
@@ -127,6 +159,10 @@ impl RecordSource for LogSource {
         ends: &[i64],
         out: &mut Writer,
     ) -> Result<bool, LoadError> {
+        if self.worker.as_ref().is_some_and(|worker| worker.holds_records_from(node)) {
+            return Ok(false);
+        }
+
         self.fetchers.get_mut(&node).expect("the node is connected").next_request(
             &self.positions,
             run,
@@ -143,11 +179,10 @@ impl RecordSource for LogSource {
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
         let fetcher = self.fetchers.get_mut(&node).expect("the node is connected");
-        let due_ns = fetcher.sent_ns().map_or(u64::MAX, |sent_ns| run.plan.fetch.response_due_ns(sent_ns));
-        let read_before = tally.checker.records_read();
-        let effects = fetcher.receive(frame, &mut self.positions, run, tally)?;
+        let due_ns = fetcher.sent_ns().map_or(u64::MAX, |sent_ns| self.limits.response_due_ns(sent_ns));
+        let effects = fetcher.receive(frame, &mut self.positions, self.worker.as_mut(), run, tally)?;
         if let Some(member) = self.member.as_mut().filter(|_| effects.advanced) {
-            member.on_progress(tally.checker.records_read() - read_before, clock::now_ns());
+            member.on_progress(clock::now_ns());
         }
         for handle in effects.moved {
             self.positions.unroute(handle);

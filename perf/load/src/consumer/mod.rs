@@ -7,6 +7,7 @@
 //! | `log_source`, `fetcher` | Reads partitions in order with Fetch |
 //! | `fetch_session` | Tracks the fetch session with one leader |
 //! | `records` | Checks and measures fetched records |
+//! | `log_worker` | Holds fetched records for their processing time |
 //! | `queue_source`, `share_fetcher` | Reads a queue with ShareFetch |
 //! | `queue_worker` | Checks, measures and acknowledges the records of a queue |
 
@@ -14,6 +15,7 @@ mod assignment;
 mod fetch_session;
 mod fetcher;
 mod log_source;
+mod log_worker;
 mod queue_source;
 mod queue_worker;
 mod records;
@@ -22,12 +24,14 @@ mod source;
 
 use std::io::ErrorKind;
 use std::net::TcpStream;
+use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
 use client::{Client, ClientError};
 use wire::{Writer, fetch};
 
-pub(super) use self::assignment::{ConsumerAssignment, Role};
+pub(super) use self::assignment::{ConsumerAssignment, ConsumerGroup, Role};
 use self::log_source::LogSource;
 use self::queue_source::QueueSource;
 use self::source::RecordSource;
@@ -48,6 +52,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Consumer {
     role: Role,
+    group: Rc<ConsumerGroup>,
+    /// Set until a consumer with a start delay starts. It is connected to the leaders, but sends nothing before then.
+    starts_ns: Option<u64>,
     one_way: Duration,
     source: Box<dyn RecordSource>,
     /// The connections, by node index in `run.leaders`.
@@ -65,12 +72,15 @@ impl Consumer {
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Consumer {
-        let source: Box<dyn RecordSource> = match run.plan.queue.filter(|_| assignment.role == Role::Tail) {
+        let group = assignment.group;
+        let source: Box<dyn RecordSource> = match group.settings.queue {
             Some(settings) => Box::new(QueueSource::new(assignment, settings, run, &mut tally.checker)),
             None => Box::new(LogSource::new(assignment, run, &mut tally.checker)),
         };
         Consumer {
             role: assignment.role,
+            group: Rc::clone(group),
+            starts_ns: (!group.settings.start_delay.is_zero()).then_some(u64::MAX),
             one_way: assignment.one_way,
             source,
             connections: Vec::new(),
@@ -78,7 +88,7 @@ impl Consumer {
             request_timeout: if assignment.role == Role::ReadBack {
                 DRAIN_TIMEOUT
             } else {
-                fetch_timeout(run)
+                fetch_timeout(run, group)
             },
             stopped: false,
             out: Writer::new(),
@@ -89,6 +99,10 @@ impl Consumer {
     /// consumer reads or may be assigned.
     pub(super) fn needs(&self, run: &RunContext, node: usize) -> bool {
         self.connections.get(node).is_none_or(Option::is_none) && self.source.needs(run, node)
+    }
+
+    pub(super) fn fetch_max_bytes(&self) -> usize {
+        self.group.settings.fetch.max_bytes
     }
 
     pub(super) fn connect(&mut self, node: usize, mut socket: Socket) {
@@ -106,7 +120,7 @@ impl Consumer {
 
     /// Whether the consumer has its partitions, so that the load can start.
     pub(super) fn is_ready(&self, run: &RunContext) -> bool {
-        self.source.is_ready(run)
+        self.starts_ns.is_some() || self.source.is_ready(run)
     }
 
     /// Signals the start of the load.
@@ -114,11 +128,20 @@ impl Consumer {
         self.source.start();
     }
 
+    /// Schedules the consumer's start and restarts in the measurement `window`.
+    pub(super) fn schedule(&mut self, window: Range<u64>) {
+        let delay_ns = u64::try_from(self.group.settings.start_delay.as_nanos()).unwrap_or(u64::MAX);
+        let starts_ns = window.start.saturating_add(delay_ns);
+        self.starts_ns = self.starts_ns.and(Some(starts_ns));
+        self.source.schedule(starts_ns..window.end);
+    }
+
     /// Signals the end of the load. Consumers that reread old records in a loop stop, and all other consumers read to
     /// the end of the log.
     pub(super) fn drain(&mut self) {
         self.request_timeout = self.request_timeout.min(DRAIN_TIMEOUT);
         self.stopped = self.role.reads_preload();
+        self.starts_ns = None;
         self.source.drain();
     }
 
@@ -134,6 +157,10 @@ impl Consumer {
 
     /// When [`Consumer::tick`] must be called even without a socket event.
     pub(super) fn next_due_ns(&self, run: &RunContext, now_ns: u64) -> u64 {
+        if let Some(starts_ns) = self.starts_ns {
+            return starts_ns;
+        }
+
         let sockets = self.connections.iter().flatten().map(Socket::next_due_ns);
         let deadlines = (0..self.connections.len()).map(|node| self.deadline_ns(node, run));
         sockets.chain(deadlines).fold(self.source.next_due_ns(now_ns), u64::min)
@@ -154,6 +181,11 @@ impl Consumer {
         tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
+        self.starts_ns.take_if(|starts_ns| *starts_ns <= now_ns);
+        if self.starts_ns.is_some() {
+            return Ok(());
+        }
+
         for node in 0..self.connections.len() {
             if self.connections[node].as_ref().is_some_and(|socket| socket.is_due(now_ns)) {
                 self.writable(node, run, tally)?;
@@ -161,7 +193,7 @@ impl Consumer {
             }
             if self.deadline_ns(node, run) <= now_ns {
                 // Restore the full timeout, so that a broker that is merely slow has enough time on the next attempt.
-                self.request_timeout = fetch_timeout(run);
+                self.request_timeout = fetch_timeout(run, &self.group);
                 self.disconnect(node, run, tally, SocketError::Io(ErrorKind::TimedOut.into()).into())?;
             }
         }
@@ -238,7 +270,7 @@ impl Consumer {
         self.source.on_disconnect(node, tally);
 
         if let Some(sent_ns) = sent_ns {
-            tally.lose_broker(node, run.plan.fetch.response_due_ns(sent_ns));
+            tally.lose_broker(node, self.group.settings.fetch.response_due_ns(sent_ns));
             self.dropped.on_drop(&run.leaders)?;
         } else {
             tally.closed_idle.insert(node);
@@ -248,8 +280,8 @@ impl Consumer {
 }
 
 /// Returns the timeout of a fetch: the broker's maximum wait for records plus the request timeout.
-fn fetch_timeout(run: &RunContext) -> Duration {
-    Duration::from_nanos(run.plan.limits.request_timeout_ns()) + run.plan.fetch.max_wait
+fn fetch_timeout(run: &RunContext, group: &ConsumerGroup) -> Duration {
+    Duration::from_nanos(run.plan.limits.request_timeout_ns()) + group.settings.fetch.max_wait
 }
 
 /// Closes the consumers' fetch sessions (blocking). Kafka protects an abandoned session from eviction for two minutes,
@@ -279,8 +311,11 @@ pub(super) fn close_fetch_sessions(consumers: &[Consumer], run: &RunContext) {
 
 /// Removes the consumers from their groups and deletes the groups that become empty (blocking).
 pub(super) fn leave_groups(consumers: &[Consumer], run: &RunContext) {
-    let identities = consumers.iter().filter_map(|consumer| consumer.source.identity()).collect();
-    if let Err(error) = leave_and_delete(identities, run) {
+    let members = consumers.iter().filter_map(|consumer| {
+        let protocol = consumer.group.settings.membership.map(|membership| membership.protocol);
+        Some((consumer.source.identity()?, protocol))
+    });
+    if let Err(error) = leave_and_delete(members.collect(), run) {
         eprintln!("warning: consumer groups of this run may remain until they expire: {error}");
     }
 }

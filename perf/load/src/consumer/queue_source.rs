@@ -1,12 +1,13 @@
-//! Reads all topics of the run as a member of a share group.
+//! Reads topics as a member of a share group.
 
 use std::collections::BTreeMap;
 use std::net::TcpStream;
+use std::rc::Rc;
 
 use client::group::requests::MemberIdentity;
 use wire::Writer;
 
-use super::assignment::ConsumerAssignment;
+use super::assignment::{ConsumerAssignment, ConsumerGroup};
 use super::queue_worker::QueueWorker;
 use super::share_fetcher::ShareFetcher;
 use super::source::RecordSource;
@@ -18,6 +19,8 @@ use crate::run::{RunContext, RunCounters};
 
 #[derive(Debug)]
 pub(super) struct QueueSource {
+    group: Rc<ConsumerGroup>,
+    group_index: usize,
     member: ShareMember,
     worker: QueueWorker,
     max_records: i32,
@@ -35,11 +38,14 @@ impl QueueSource {
         run: &RunContext,
         checker: &mut Checker,
     ) -> QueueSource {
-        let group = ReaderGroup::Share { index: assignment.group, skips_prepared: assignment.skips_prepared };
-        checker.expect_group(group);
+        let ConsumerAssignment { group, group_index, skips_prepared, .. } = assignment;
+        let reader_group = ReaderGroup::Share { index: group_index, skips_prepared };
+        checker.expect_group(reader_group);
         QueueSource {
-            member: ShareMember::new(run.group_id(&run.plan.topic, assignment.group)),
-            worker: QueueWorker::new(group, settings),
+            group: Rc::clone(group),
+            group_index,
+            member: ShareMember::new(run.group_id(&run.plan.topic, group_index), &group.topics, run),
+            worker: QueueWorker::new(reader_group, group_index, settings),
             max_records: settings.max_poll_records as i32,
             fetchers: BTreeMap::new(),
             started: false,
@@ -49,11 +55,11 @@ impl QueueSource {
 
 impl RecordSource for QueueSource {
     fn needs(&self, run: &RunContext, node: usize) -> bool {
-        !run.leaders.led(node).is_empty()
+        run.plan.partitions_in(&self.group.topics).any(|partition| run.leaders.of(partition) == Some(node))
     }
 
     fn on_connect(&mut self, node: usize) {
-        self.fetchers.insert(node, ShareFetcher::new(node, self.max_records));
+        self.fetchers.insert(node, ShareFetcher::new(node, self.max_records, self.group.settings.fetch));
     }
 
     fn on_disconnect(&mut self, node: usize, tally: &mut RunCounters) {
@@ -82,6 +88,11 @@ impl RecordSource for QueueSource {
 
     fn drain(&mut self) {
         self.member.drain();
+        // A named group may lag by design, and its backlog could take hours.
+        if self.group.settings.name.is_some() {
+            self.worker.hurry();
+            self.fetchers.values_mut().for_each(|fetcher| fetcher.tick(u64::MAX));
+        }
     }
 
     fn is_caught_up(&self, ends: &[i64]) -> bool {
@@ -103,7 +114,7 @@ impl RecordSource for QueueSource {
         let assignments = self.member.membership().assignments();
         self.member.tick(run, now_ns)?;
         if self.member.membership().assignments() != assignments {
-            tally.recorder.rebalanced(now_ns, now_ns);
+            tally.recorder.rebalanced(self.group_index, now_ns, now_ns);
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use wire::share_fetch::PartitionData;
 
 use crate::check::{Acceptance, QueueId, ReaderGroup, SequenceSet};
 use crate::clock;
-use crate::interval::{Counts, LatencyKind};
+use crate::interval::Counts;
 use crate::plan::QueueSettings;
 use crate::run::{RunContext, RunCounters};
 
@@ -20,6 +20,7 @@ const COUNT_INTERVAL_NS: u64 = 5_000_000;
 #[derive(Debug)]
 pub(super) struct AcceptedRecords {
     pub(super) flat: usize,
+    group_index: usize,
     queue: QueueId,
     offsets: SequenceSet,
 }
@@ -33,7 +34,12 @@ impl AcceptedRecords {
         tally.checker.accept(self.queue, &self.offsets, acceptance);
         if matches!(acceptance, Acceptance::Refused) {
             // The broker will deliver these records again, so add them back to the lag.
-            tally.recorder.correct_lag(clock::now_ns(), self.offsets.count() as i64);
+            tally.recorder.correct_lag(
+                self.group_index,
+                self.flat,
+                clock::now_ns(),
+                self.offsets.count() as i64,
+            );
         }
         match acceptance {
             Acceptance::Confirmed => tally.share_stats.accepted += self.offsets.count(),
@@ -56,7 +62,9 @@ struct Completion {
 #[derive(Debug)]
 pub(super) struct QueueWorker {
     group: ReaderGroup,
+    pub(super) group_index: usize,
     settings: QueueSettings,
+    hurries: bool,
     /// When the worker will have processed all records that it has received.
     free_ns: u64,
     /// The records that have not been counted yet: at most one fetch per leader.
@@ -67,12 +75,27 @@ pub(super) struct QueueWorker {
 }
 
 impl QueueWorker {
-    pub(super) fn new(group: ReaderGroup, settings: QueueSettings) -> QueueWorker {
-        QueueWorker { group, settings, free_ns: 0, in_progress: VecDeque::new(), release_credit: 0.0 }
+    pub(super) fn new(group: ReaderGroup, group_index: usize, settings: QueueSettings) -> QueueWorker {
+        QueueWorker {
+            group,
+            group_index,
+            settings,
+            hurries: false,
+            free_ns: 0,
+            in_progress: VecDeque::new(),
+            release_credit: 0.0,
+        }
     }
 
+    /// Stops waiting for the processing time, so that the data check can read the backlog after the load. Each record
+    /// is still timed as if it had waited for its turn.
+    pub(super) fn hurry(&mut self) {
+        self.hurries = true;
+    }
+
+    /// When the records that the worker has received may be acknowledged.
     pub(super) fn free_ns(&self) -> u64 {
-        self.free_ns
+        if self.hurries { 0 } else { self.free_ns }
     }
 
     /// When [`QueueWorker::count_processed`] should be called next.
@@ -82,9 +105,11 @@ impl QueueWorker {
 
     /// Adds the records whose processing has ended to the throughput.
     pub(super) fn count_processed(&mut self, now_ns: u64, tally: &mut RunCounters) {
-        while let Some(first) = self.in_progress.front().filter(|first| first.done_ns <= now_ns) {
+        while let Some(first) =
+            self.in_progress.front().filter(|first| self.hurries || first.done_ns <= now_ns)
+        {
             let counts = Counts { records_out: first.records, bytes_out: first.bytes, ..Counts::default() };
-            tally.recorder.count_records(first.flat, first.done_ns, counts);
+            tally.recorder.count_read(self.group_index, first.flat, first.done_ns, counts);
             self.in_progress.pop_front();
         }
     }
@@ -124,11 +149,11 @@ impl QueueWorker {
                 return Ok(AcknowledgeType::Release);
             }
             if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
-                tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, began_ns);
+                tally.recorder.end_to_end(self.group_index, flat, planned_ns, began_ns);
             } else {
                 // Another client wrote this record, so it was never counted in the lag. Reading it must not reduce
                 // the lag.
-                tally.recorder.correct_lag(received_ns, 1);
+                tally.recorder.correct_lag(self.group_index, flat, received_ns, 1);
             }
             let bytes = value.len() + record.key.map_or(0, <[u8]>::len);
             self.complete_when_free(flat, bytes as u64);
@@ -138,7 +163,7 @@ impl QueueWorker {
         if let Err(CorruptBatch) = for_each_acquired(topic_id, data, acknowledgements, process) {
             tally.checker.corrupt_delivery(queue);
         }
-        AcceptedRecords { flat, queue, offsets }
+        AcceptedRecords { flat, group_index: self.group_index, queue, offsets }
     }
 
     /// Notes that the leader of a partition had no records to deliver.

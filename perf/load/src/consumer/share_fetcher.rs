@@ -12,6 +12,7 @@ use crate::LoadError;
 use crate::check::Acceptance;
 use crate::clock::now_ns;
 use crate::interval::LatencyKind;
+use crate::plan::FetchLimits;
 use crate::run::{RunContext, RunCounters};
 
 /// The delay before a retry after an error. Java's client waits longer, but a longer wait would make the broker's
@@ -22,6 +23,7 @@ const BACKOFF_NS: u64 = 10_000_000;
 pub(super) struct ShareFetcher {
     node: usize,
     max_records: i32,
+    limits: FetchLimits,
     session: ShareSession,
     acknowledgements: Acknowledgements,
     /// The partitions of the request in flight. The response may omit those with neither records nor an error.
@@ -40,8 +42,8 @@ pub(super) struct ShareFetcher {
 }
 
 impl ShareFetcher {
-    pub(super) fn new(node: usize, max_records: i32) -> ShareFetcher {
-        ShareFetcher { node, max_records, ..ShareFetcher::default() }
+    pub(super) fn new(node: usize, max_records: i32, limits: FetchLimits) -> ShareFetcher {
+        ShareFetcher { node, max_records, limits, ..ShareFetcher::default() }
     }
 
     /// When the request in flight was sent, or when its throttle time ends if that is later.
@@ -92,9 +94,9 @@ impl ShareFetcher {
         self.requested.clear();
         self.requested.extend(&wanted);
         let request = share_fetch::Request {
-            max_wait_ms: run.plan.fetch.max_wait.as_millis() as i32,
-            min_bytes: run.plan.fetch.min_bytes as i32,
-            max_bytes: run.plan.fetch.max_bytes as i32,
+            max_wait_ms: self.limits.max_wait.as_millis() as i32,
+            min_bytes: self.limits.min_bytes as i32,
+            max_bytes: self.limits.max_bytes as i32,
             max_records: self.max_records,
             batch_size: self.max_records,
             ..self.session.fetch(member.identity(), wanted, std::mem::take(&mut self.acknowledgements))
@@ -136,7 +138,7 @@ impl ShareFetcher {
             if data.error_code.is_err() {
                 self.back_off(data.error_code, received_ns, tally)?;
                 if has_moved(data.error_code) && run.leaders.are_several() {
-                    tally.strays.push((flat, self.node, run.plan.fetch.response_due_ns(sent_ns)));
+                    tally.strays.push((flat, self.node, self.limits.response_due_ns(sent_ns)));
                 }
             } else if !data.acquired_records.is_empty() {
                 let records =
@@ -145,7 +147,15 @@ impl ShareFetcher {
             }
         }
         if let Some(records) = self.accepted.values().next() {
-            tally.recorder.request_latency(records.flat, LatencyKind::Fetch, sent_ns, sent_ns, received_ns);
+            if tally.recorder.is_in_totals(worker.group_index) {
+                tally.recorder.request_latency(
+                    records.flat,
+                    LatencyKind::Fetch,
+                    sent_ns,
+                    sent_ns,
+                    received_ns,
+                );
+            }
             self.paused_until_ns = Some(worker.free_ns());
             self.locked_until_ns = sent_ns + response.acquisition_lock_timeout_ms.max(0) as u64 * 1_000_000;
         } else {

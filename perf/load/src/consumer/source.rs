@@ -1,6 +1,7 @@
 //! The protocol logic of a consumer, without its connections to leaders.
 
 use std::net::TcpStream;
+use std::ops::Range;
 
 use client::group::requests::MemberIdentity;
 use wire::Writer;
@@ -33,6 +34,9 @@ pub(super) trait RecordSource: std::fmt::Debug {
 
     /// Signals the start of the load.
     fn start(&mut self) {}
+
+    /// Sets the part of the measurement in which the consumer runs, and may restart.
+    fn schedule(&mut self, _during: Range<u64>) {}
 
     /// Signals the end of the load.
     fn drain(&mut self);

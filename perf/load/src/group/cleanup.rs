@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use client::coordinator::CoordinatorKey;
-use client::group::leave;
 use client::group::requests::MemberIdentity;
+use client::group::{GroupProtocol, leave};
 use client::{ClientError, share};
 use wire::{ErrorCode, delete_groups};
 
@@ -17,15 +17,15 @@ use crate::run::RunContext;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Leaves and deletes the groups (blocking). Stops at the first failure, so that an unreachable cluster costs only
-/// one timeout.
+/// one timeout. Each member comes with its protocol, which is `None` in a share group.
 pub(crate) fn leave_and_delete(
-    mut members: Vec<&MemberIdentity>,
+    mut members: Vec<(&MemberIdentity, Option<GroupProtocol>)>,
     run: &RunContext,
 ) -> Result<(), ClientError> {
-    members.retain(|member| !member.member_id.is_empty());
-    members.sort_by_key(|member| &member.group);
-    for members in members.chunk_by(|a, b| a.group == b.group) {
-        let group = &members[0].group;
+    members.retain(|(member, _)| !member.member_id.is_empty());
+    members.sort_by_key(|(member, _)| &member.group);
+    for members in members.chunk_by(|a, b| a.0.group == b.0.group) {
+        let group = &members[0].0.group;
         let key = CoordinatorKey::Group(group.clone());
         let check = |action, code| match code {
             ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup => Ok(()),
@@ -33,9 +33,9 @@ pub(crate) fn leave_and_delete(
         };
         key.retry(RETRY_TIMEOUT, || {
             let mut client = key.connect(&run.leaders.addresses(), &run.plan.access)?;
-            for member in members {
-                let code = match run.plan.membership {
-                    Some(membership) => leave(&mut client, member, membership.protocol)?,
+            for (member, protocol) in members {
+                let code = match protocol {
+                    Some(protocol) => leave(&mut client, member, *protocol)?,
                     None => share::leave(&mut client, member)?,
                 };
                 check("leave", code)?;

@@ -4,23 +4,29 @@
 //! Like Java's consumer with auto-commit, it commits all its partitions periodically and before giving any up. The
 //! commit of a revoked partition carries the time of the revocation as metadata, so that the partition's next
 //! consumer can measure the rebalance pause, even on another host.
+//!
+//! A member restarts like an application that is shut down and started again: it gives up its partitions, leaves the
+//! group and joins as a new member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpStream;
 use std::ops::Range;
+use std::rc::Rc;
 
 use client::group::requests::{
     MemberIdentity, OFFSET_FETCH_BY_NAME, commit_error, committed_offsets, offset_fetch_request,
 };
-use client::group::requires_rejoin;
+use client::group::{GroupProtocol, requires_rejoin};
 use uuid::Uuid;
 use wire::{ApiKey, ErrorCode, offset_commit, offset_fetch};
 
 use super::channel::{GroupChannel, SentRequest};
 use super::positions::{Position, Positions};
 use super::protocol::{ProtocolEvent, RebalanceProtocol};
+use super::restart_schedule::RestartSchedule;
 use super::stats::sample;
 use crate::check::ReaderGroup;
+use crate::group_plan::Restarts;
 use crate::plan::Membership;
 use crate::run::{RunContext, RunCounters};
 use crate::{LoadError, clock};
@@ -33,12 +39,14 @@ const DRAIN_POLL_NS: u64 = 100_000_000;
 pub(crate) struct MemberConfig {
     pub(crate) membership: Membership,
     pub(crate) group_id: String,
+    pub(crate) group_index: usize,
     pub(crate) reader_group: ReaderGroup,
     /// The member's index, which is unique within the group.
     pub(crate) index: usize,
     /// The size of the group over all workers.
     pub(crate) members: usize,
-    pub(crate) topics: Range<usize>,
+    pub(crate) topics: Rc<[usize]>,
+    pub(crate) restarts: Option<Restarts>,
     /// Whether a classic group assigns partitions in turn. The range assignor gives all small topics to the same
     /// members.
     pub(crate) is_round_robin: bool,
@@ -57,6 +65,7 @@ enum NextRequest {
     Protocol,
     Commit,
     FetchOffsets,
+    Leave,
 }
 
 #[derive(Debug)]
@@ -72,13 +81,13 @@ pub(crate) struct Member {
     /// When the member stopped reading because of a rebalance. It is set from the loss of all partitions until the
     /// next assignment.
     paused_ns: Option<u64>,
-    /// When the member started. It is set only until the first assignment.
+    /// When the member first tried to join, and whether it has had an assignment since.
     started_ns: Option<u64>,
+    has_joined: bool,
     commit_due_ns: u64,
-    /// The number of records read since the last successful commit. `committing` counts those that the commit in
-    /// flight covers.
-    uncommitted: u64,
-    committing: u64,
+    restart_schedule: RestartSchedule,
+    /// Set from the start of a restart until the member has left the group.
+    is_leaving: bool,
     /// After the load, when to fetch the group's offsets next.
     drain_due_ns: Option<u64>,
     /// After the load, the group's committed offset for each subscribed partition.
@@ -102,10 +111,11 @@ impl Member {
             revoked: Vec::new(),
             revoked_ns: 0,
             paused_ns: None,
-            started_ns: Some(clock::now_ns()),
+            started_ns: None,
+            has_joined: false,
             commit_due_ns: u64::MAX,
-            uncommitted: 0,
-            committing: 0,
+            restart_schedule: RestartSchedule::NEVER,
+            is_leaving: false,
             drain_due_ns: None,
             group_offsets: None,
         }
@@ -120,8 +130,16 @@ impl Member {
     }
 
     /// Returns the indexes of all subscribed partitions, in the run's numbering across all topics.
-    pub(crate) fn subscription(&self, run: &RunContext) -> Range<usize> {
-        run.plan.partition_range(self.config.topics.clone())
+    pub(crate) fn subscription(&self, run: &RunContext) -> impl Iterator<Item = usize> {
+        run.plan.partitions_in(&self.config.topics)
+    }
+
+    /// Schedules the member's restarts, if its group has any, within the time `during`.
+    pub(crate) fn schedule_restarts(&mut self, during: Range<u64>) {
+        if let Some(restarts) = self.config.restarts {
+            self.restart_schedule =
+                RestartSchedule::new(restarts.period, self.config.index, self.config.members, during);
+        }
     }
 
     /// Returns whether the member has as many partitions as it will have once all members have joined.
@@ -131,7 +149,12 @@ impl Member {
     }
 
     fn is_stable(&self) -> bool {
-        self.protocol.is_joined() && self.acquiring.is_empty() && self.revoked.is_empty()
+        self.protocol.is_joined() && self.acquiring.is_empty() && self.revoked.is_empty() && !self.is_leaving
+    }
+
+    /// When the member restarts next. A restart waits for the end of a rebalance.
+    fn restart_due_ns(&self) -> u64 {
+        if self.is_stable() && self.channel.is_idle() { self.restart_schedule.due_ns() } else { u64::MAX }
     }
 
     /// Returns whether the whole group has committed the `ends` offsets. The member's own positions are not enough,
@@ -145,13 +168,13 @@ impl Member {
     /// Starts watching the group's progress, because the load has ended.
     pub(crate) fn drain(&mut self) {
         self.drain_due_ns.get_or_insert(0);
+        self.restart_schedule = RestartSchedule::NEVER;
         self.commit_due_ns = 0;
         self.protocol.heartbeat_now();
     }
 
-    /// Notes that a fetch moved a position.
-    pub(crate) fn on_progress(&mut self, records: u64, now_ns: u64) {
-        self.uncommitted += records;
+    /// Notes that a position has advanced.
+    pub(crate) fn on_progress(&mut self, now_ns: u64) {
         if self.config.membership.commit_interval.is_zero() {
             self.commit_due_ns = self.commit_due_ns.min(now_ns);
         } else if self.drain_due_ns.is_some() {
@@ -161,7 +184,11 @@ impl Member {
 
     /// When [`Member::tick`] must be called even without a socket event.
     pub(crate) fn next_due_ns(&self, now_ns: u64) -> u64 {
-        if self.channel.is_idle() { self.next_request().0 } else { self.channel.next_due_ns(now_ns) }
+        if self.channel.is_idle() {
+            self.next_request().0.min(self.restart_due_ns())
+        } else {
+            self.channel.next_due_ns(now_ns)
+        }
     }
 
     /// Handles the coordinator's response and sends the next request that is due.
@@ -172,7 +199,12 @@ impl Member {
         tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
+        self.started_ns.get_or_insert(now_ns);
         self.poll(positions, run, tally, now_ns)?;
+        if self.restart_due_ns() <= now_ns {
+            self.restart(positions, tally, now_ns);
+        }
+
         let (due_ns, request) = self.next_request();
         if !self.channel.is_idle() || due_ns > now_ns {
             return Ok(());
@@ -187,8 +219,42 @@ impl Member {
             NextRequest::FetchOffsets => {
                 self.channel.send(run, OFFSET_FETCH_BY_NAME, &offset_fetch_request(&self.config.group_id))?;
             }
+            NextRequest::Leave => self.protocol.send_leave(&mut self.channel, run)?,
         }
         self.poll(positions, run, tally, now_ns)
+    }
+
+    fn restart(&mut self, positions: &mut Positions, tally: &mut RunCounters, now_ns: u64) {
+        self.restart_schedule.advance(now_ns);
+        if let Some(named) = &mut tally.recorder.named {
+            named.restarted(self.config.group_index);
+        }
+
+        self.revoke_all(positions, tally, now_ns);
+        if self.config.restarts.is_some_and(|restarts| !restarts.commits) {
+            self.abandon_revoked(tally, now_ns);
+        }
+        self.is_leaving = true;
+    }
+
+    fn revoke_all(&mut self, positions: &mut Positions, tally: &mut RunCounters, now_ns: u64) {
+        if positions.iter().len() > 0 {
+            self.paused_ns.get_or_insert(now_ns);
+        }
+        self.reassign(BTreeSet::new(), positions, tally, now_ns);
+    }
+
+    /// Gives up the last commit of the revoked partitions. Their next consumers will read the uncommitted records
+    /// again, so those are added back to the lag.
+    fn abandon_revoked(&mut self, tally: &mut RunCounters, now_ns: u64) {
+        for (partition, position) in self.revoked.drain(..) {
+            tally.recorder.correct_lag(
+                self.config.group_index,
+                partition,
+                now_ns,
+                position.uncommitted as i64,
+            );
+        }
     }
 
     /// The request that is due first, and when.
@@ -196,6 +262,10 @@ impl Member {
         if !self.revoked.is_empty() {
             return (0, NextRequest::Commit);
         }
+        if self.is_leaving {
+            return (0, NextRequest::Leave);
+        }
+
         let offsets_due_ns = if self.acquiring.is_empty() { self.drain_due_ns } else { Some(0) };
         let requests = [
             (self.protocol.due_ns(), NextRequest::Protocol),
@@ -222,13 +292,18 @@ impl Member {
                 code
             }
             ApiKey::OffsetFetch => self.on_offsets(&request.decode(&frame)?, positions, run, tally),
+            _ if self.is_leaving => {
+                let code = self.protocol.on_leave(request, &frame)?;
+                self.is_leaving = code.is_err();
+                code
+            }
             _ => match self.protocol.receive(request, &frame, &run.topics, measuring, now_ns)? {
                 ProtocolEvent::Assigned(target) => {
                     self.reassign(target, positions, tally, now_ns);
                     if !self.revoked.is_empty() {
                         // Record the rebalance with a pause of zero. With KIP-848, a member that only gives up
                         // partitions keeps reading the others.
-                        tally.recorder.rebalanced(now_ns, now_ns);
+                        tally.recorder.rebalanced(self.config.group_index, now_ns, now_ns);
                     }
                     ErrorCode::None
                 }
@@ -242,10 +317,18 @@ impl Member {
         if code.is_err() {
             return self.on_error(request, code, positions, tally, now_ns);
         }
-        if self.is_stable() {
+        if self.is_stable() && !self.awaits_partitions(positions, run) {
             self.record_resumed(tally, now_ns);
         }
         Ok(())
+    }
+
+    /// Whether the member has joined with KIP-848, but the others have yet to give up its share of the partitions.
+    fn awaits_partitions(&self, positions: &Positions, run: &RunContext) -> bool {
+        self.config.membership.protocol == GroupProtocol::Consumer
+            && self.paused_ns.is_some()
+            && positions.iter().len() == 0
+            && self.subscription(run).nth(self.config.members - 1).is_some()
     }
 
     fn on_error(
@@ -258,21 +341,16 @@ impl Member {
     ) -> Result<(), LoadError> {
         match code {
             ErrorCode::StaleMemberEpoch => {
-                self.revoked.clear();
+                self.abandon_revoked(tally, now_ns);
                 self.protocol.heartbeat_now();
                 self.commit_due_ns = now_ns;
             }
             _ if requires_rejoin(code) => {
-                if positions.iter().len() > 0 {
-                    self.paused_ns.get_or_insert(now_ns);
-                }
-                self.reassign(BTreeSet::new(), positions, tally, now_ns);
+                self.abandon_revoked(tally, now_ns);
+                self.revoke_all(positions, tally, now_ns);
                 let may_commit = request.api == ApiKey::Heartbeat && code == ErrorCode::RebalanceInProgress;
                 if !may_commit {
-                    // The next consumers of these partitions will read the uncommitted records again, so add them
-                    // back to the lag.
-                    tally.recorder.correct_lag(now_ns, std::mem::take(&mut self.uncommitted) as i64);
-                    self.revoked.clear();
+                    self.abandon_revoked(tally, now_ns);
                 }
                 self.protocol.rejoin(code);
             }
@@ -303,7 +381,7 @@ impl Member {
 
     fn commit(
         &mut self,
-        positions: &Positions,
+        positions: &mut Positions,
         run: &RunContext,
         tally: &mut RunCounters,
         now_ns: u64,
@@ -312,7 +390,7 @@ impl Member {
             Ok(interval_ns @ 1..) => now_ns.saturating_add(interval_ns),
             _ => u64::MAX,
         };
-        self.committing = self.uncommitted;
+        positions.values_mut().for_each(|position| position.committing = position.uncommitted);
         let revoked_at = run.stamp_ns(self.revoked_ns).to_string();
         let kept = positions.iter().map(|(flat, position)| (flat, (position, "")));
         let revoked = self.revoked.iter().map(|(flat, position)| (*flat, (*position, revoked_at.as_str())));
@@ -336,7 +414,7 @@ impl Member {
         &mut self,
         request: SentRequest,
         code: ErrorCode,
-        positions: &Positions,
+        positions: &mut Positions,
         tally: &mut RunCounters,
         now_ns: u64,
     ) {
@@ -345,7 +423,9 @@ impl Member {
             tally.group_stats.commit_errors += u64::from(measured);
             return;
         }
-        self.uncommitted = self.uncommitted.saturating_sub(self.committing);
+        for position in positions.values_mut() {
+            position.uncommitted -= std::mem::take(&mut position.committing);
+        }
         if measured {
             sample(&mut tally.group_stats.commit, now_ns - request.sent_ns);
         }
@@ -381,7 +461,7 @@ impl Member {
         for partition in std::mem::take(&mut self.acquiring) {
             let (origin, offset) = (self.config.origin(partition), offset_of(partition));
             let session = tally.checker.assign(self.config.reader_group, partition, origin, offset);
-            positions.insert(partition, Position { session, offset, until: i64::MAX });
+            positions.insert(partition, Position::new(session, offset, i64::MAX));
             let revoked_at = committed.get(&partition).and_then(|c| c.metadata?.parse().ok());
             self.paused_ns =
                 revoked_at.map(|stamp| run.local_ns(stamp)).into_iter().chain(self.paused_ns).min();
@@ -393,14 +473,15 @@ impl Member {
     }
 
     fn record_resumed(&mut self, tally: &mut RunCounters, now_ns: u64) {
-        if let Some(started_ns) = self.started_ns.take() {
+        if let Some(started_ns) = self.started_ns.filter(|_| !self.has_joined) {
+            self.has_joined = true;
             sample(&mut tally.group_stats.join, now_ns - started_ns);
         }
         if let Some(paused_ns) = self.paused_ns.take()
             && (tally.recorder.measures(paused_ns) || tally.recorder.measures(now_ns))
         {
             sample(&mut tally.group_stats.rebalance_pause, now_ns.saturating_sub(paused_ns));
-            tally.recorder.rebalanced(paused_ns, now_ns);
+            tally.recorder.rebalanced(self.config.group_index, paused_ns, now_ns);
         }
     }
 }

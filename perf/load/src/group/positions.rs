@@ -12,6 +12,16 @@ pub(crate) struct Position {
     pub(crate) offset: i64,
     /// The offset at which a consumer that rereads old records starts over. `i64::MAX` for other consumers.
     pub(crate) until: i64,
+    /// The number of this run's records that were read since the last successful commit. `committing` counts those
+    /// that the commit in flight covers.
+    pub(crate) uncommitted: u64,
+    pub(super) committing: u64,
+}
+
+impl Position {
+    pub(crate) fn new(session: SessionId, offset: i64, until: i64) -> Position {
+        Position { session, offset, until, uncommitted: 0, committing: 0 }
+    }
 }
 
 /// Identifies one assignment of a partition to a consumer, by the partition's index across all topics and a session
@@ -52,6 +62,10 @@ impl Positions {
 
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (usize, Position)> + '_ {
         self.by_partition.iter().map(|(partition, position)| (*partition, *position))
+    }
+
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Position> {
+        self.by_partition.values_mut()
     }
 
     pub(crate) fn unroute(&mut self, handle: PartitionHandle) {

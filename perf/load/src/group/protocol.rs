@@ -1,13 +1,13 @@
 //! Joining a group and staying in it, with the classic protocol or KIP-848.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::rc::Rc;
 
 use client::group::requests::MemberIdentity;
-use client::group::{GroupMembership, GroupProtocol, JoinOutcome, JoinState};
+use client::group::{GroupMembership, GroupProtocol, JoinOutcome, JoinState, requires_rejoin};
 use uuid::Uuid;
 use wire::stored::consumer_protocol::subscription_bytes;
-use wire::{ApiKey, ErrorCode, consumer_group_heartbeat, heartbeat, join_group, sync_group};
+use wire::{ApiKey, ErrorCode, consumer_group_heartbeat, heartbeat, join_group, leave_group, sync_group};
 
 use super::channel::{GroupChannel, SESSION_TIMEOUT, SentRequest};
 use crate::LoadError;
@@ -33,7 +33,9 @@ pub(super) enum ProtocolEvent {
 #[derive(Debug)]
 pub(super) struct RebalanceProtocol {
     membership: GroupMembership,
-    topics: Range<usize>,
+    index: usize,
+    restarts: u64,
+    topics: Rc<[usize]>,
     is_round_robin: bool,
     heartbeat_interval_ns: u64,
     due_ns: u64,
@@ -44,17 +46,13 @@ impl RebalanceProtocol {
         kind: GroupProtocol,
         group: String,
         index: usize,
-        topics: Range<usize>,
+        topics: Rc<[usize]>,
         is_round_robin: bool,
     ) -> RebalanceProtocol {
-        let mut identity = MemberIdentity::new(group);
-        if kind == GroupProtocol::Consumer {
-            // The client chooses its ID (KIP-1082). The group belongs to this run, so the index is unique.
-            identity.member_id = format!("ringlog-bench-{index}");
-        }
-        let membership = GroupMembership::new(kind, identity);
         RebalanceProtocol {
-            membership,
+            membership: new_member(kind, group, index, 0),
+            index,
+            restarts: 0,
             topics,
             is_round_robin,
             heartbeat_interval_ns: HEARTBEAT_NS,
@@ -85,9 +83,35 @@ impl RebalanceProtocol {
         self.membership.rejoin(code);
     }
 
+    /// Sends the request with which the member leaves its group.
+    pub(super) fn send_leave(&self, channel: &mut GroupChannel, run: &RunContext) -> Result<(), LoadError> {
+        match self.membership.protocol() {
+            GroupProtocol::Classic => channel.send(run, i16::MAX, &self.identity().leave()),
+            GroupProtocol::Consumer => channel.send(run, i16::MAX, &self.identity().consumer_leave()),
+        }
+    }
+
+    /// Handles the response to [`RebalanceProtocol::send_leave`]. Unless it returns an error, the next request joins
+    /// the group as a new member.
+    pub(super) fn on_leave(&mut self, request: SentRequest, frame: &[u8]) -> Result<ErrorCode, LoadError> {
+        let code = match request.api {
+            ApiKey::LeaveGroup => request.decode::<leave_group::Response<'_>>(frame)?.error_code,
+            _ => request.decode::<consumer_group_heartbeat::Response<'_>>(frame)?.error_code,
+        };
+        // An error that requires a rejoin means that the group has already lost the member.
+        if code.is_err() && !requires_rejoin(code) {
+            return Ok(code);
+        }
+
+        self.restarts += 1;
+        let group = self.identity().group.clone();
+        self.membership = new_member(self.membership.protocol(), group, self.index, self.restarts);
+        Ok(ErrorCode::None)
+    }
+
     /// Returns whether a balanced assignment among `members` members could give `owned` partitions to one of them.
     pub(super) fn is_fair_share(&self, owned: usize, members: usize, topics: &Topics) -> bool {
-        let counts = || self.topics.clone().map(|topic| topics.partition_count(topic));
+        let counts = || self.topics.iter().copied().map(|topic| topics.partition_count(topic));
         let by_topic = counts().map(|count| count / members).sum::<usize>()
             ..=counts().map(|count| count.div_ceil(members)).sum();
         let total: usize = counts().sum();
@@ -119,7 +143,7 @@ impl RebalanceProtocol {
     }
 
     fn topic_names<'a>(&self, topics: &'a Topics) -> Vec<&'a str> {
-        self.topics.clone().map(|topic| topics.name(topic)).collect()
+        self.topics.iter().copied().map(|topic| topics.name(topic)).collect()
     }
 
     fn consumer_heartbeat<'a>(
@@ -167,12 +191,12 @@ impl RebalanceProtocol {
                 let of_topic = |topic| {
                     (0..topics.partition_count(topic) as i32).map(move |index| (topics.name(topic), index))
                 };
-                let partitions: Vec<_> = self.topics.clone().flat_map(of_topic).collect();
+                let partitions: Vec<_> = self.topics.iter().copied().flat_map(of_topic).collect();
                 self.membership.assign_round_robin(&members, &partitions);
             }
             JoinOutcome::Leader(members) => {
                 let count = |topic| (topics.name(topic).to_owned(), topics.partition_count(topic) as i32);
-                self.membership.assign(&members, &self.topics.clone().map(count).collect());
+                self.membership.assign(&members, &self.topics.iter().copied().map(count).collect());
             }
             JoinOutcome::Follower | JoinOutcome::Failed(ErrorCode::MemberIdRequired) => {}
             JoinOutcome::Failed(code) => return Ok(code),
@@ -208,6 +232,15 @@ impl RebalanceProtocol {
         let by_id = assignment.topic_partitions.into_iter();
         assigned(topics, by_id.map(|topic| (topics.find("", topic.topic_id), topic.partitions)))
     }
+}
+
+fn new_member(kind: GroupProtocol, group: String, index: usize, restarts: u64) -> GroupMembership {
+    let mut identity = MemberIdentity::new(group);
+    if kind == GroupProtocol::Consumer {
+        // The client chooses its ID (KIP-1082). The group belongs to this run, so the index is unique.
+        identity.member_id = format!("ringlog-bench-{index}-{restarts}");
+    }
+    GroupMembership::new(kind, identity)
 }
 
 /// Converts an assignment to partition indexes across all topics. Ignores partitions that were added during the run,

@@ -21,27 +21,34 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// After the load, how often a member checks whether its group has finished.
 const DRAIN_POLL_NS: u64 = 250_000_000;
 
-/// Creates the run's share groups at these start offsets (blocking). No member may have joined yet.
-pub(crate) fn create_share_groups(run: &RunContext, starts: &[i64]) -> Result<(), ClientError> {
-    for group in (0..run.plan.groups).map(|index| run.group_id(&run.plan.topic, index)) {
-        let key = CoordinatorKey::Group(group.clone());
-        key.retry(CREATE_TIMEOUT, || {
-            let mut client = key.connect(&run.leaders.addresses(), &run.plan.access)?;
-            require_support(&client)?;
-            let offsets = starts.iter().enumerate().map(|(flat, offset)| {
-                let (topic, partition) = run.topics.locate(flat);
-                (run.topics.name(topic), partition, *offset)
-            });
-            set_start_offsets(&mut client, &group, offsets)
-        })?;
-    }
-    Ok(())
+/// Creates the share group with this index at the start offsets of its topics (blocking). No member may have joined
+/// yet.
+pub(crate) fn create_share_group(
+    run: &RunContext,
+    index: usize,
+    topics: &[usize],
+    starts: &[i64],
+) -> Result<(), ClientError> {
+    let group = run.group_id(&run.plan.topic, index);
+    let key = CoordinatorKey::Group(group.clone());
+    key.retry(CREATE_TIMEOUT, || {
+        let mut client = key.connect(&run.leaders.addresses(), &run.plan.access)?;
+        require_support(&client)?;
+        let offsets = run.plan.partitions_in(topics).map(|flat| {
+            let (topic, partition) = run.topics.locate(flat);
+            (run.topics.name(topic), partition, starts[flat])
+        });
+        set_start_offsets(&mut client, &group, offsets)
+    })
 }
 
 #[derive(Debug)]
 pub(crate) struct ShareMember {
     membership: ShareMembership,
     channel: GroupChannel,
+    /// The names of the subscribed topics, and the number of their partitions.
+    topics: Vec<String>,
+    partitions: usize,
     heartbeat_due_ns: u64,
     progress_due_ns: u64,
     /// When the load ended. Responses to requests sent before then are ignored, because their lag may omit the last
@@ -52,10 +59,12 @@ pub(crate) struct ShareMember {
 }
 
 impl ShareMember {
-    pub(crate) fn new(group: String) -> ShareMember {
+    pub(crate) fn new(group: String, topics: &[usize], run: &RunContext) -> ShareMember {
         ShareMember {
             channel: GroupChannel::new(&group),
             membership: ShareMembership::new(group),
+            topics: topics.iter().map(|topic| run.topics.name(*topic).to_owned()).collect(),
+            partitions: topics.iter().map(|topic| run.topics.partition_count(*topic)).sum(),
             heartbeat_due_ns: 0,
             progress_due_ns: u64::MAX,
             drain_ns: u64::MAX,
@@ -82,7 +91,7 @@ impl ShareMember {
     }
 
     pub(crate) fn has_group_reached(&self, ends: &[i64]) -> bool {
-        self.progress.len() == ends.len()
+        self.progress.len() == self.partitions
             && self.progress.iter().all(|(p, progress)| progress.has_reached(ends[*p]))
     }
 
@@ -102,7 +111,7 @@ impl ShareMember {
             return Ok(());
         }
         if self.heartbeat_due_ns <= now_ns {
-            self.channel.send(run, i16::MAX, &self.membership.heartbeat(run.topics.names()))?;
+            self.channel.send(run, i16::MAX, &self.membership.heartbeat(&self.topics))?;
         } else if self.progress_due_ns <= now_ns {
             self.channel.send(run, i16::MAX, &progress_request(&self.membership.identity().group))?;
         }

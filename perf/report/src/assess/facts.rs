@@ -5,6 +5,7 @@ use hdrhistogram::Histogram;
 use super::validity;
 use crate::RunReport;
 use crate::broker::replicas::ReplicaHealth;
+use crate::compare::metric::scope;
 use crate::judge::{
     Distribution, LimitVerdict, LoadShape, Measurement, Noise, Reason, RunFacts, deciding_metrics,
 };
@@ -97,7 +98,7 @@ impl RunReport {
 
     /// Returns what is known about the latencies below the percentile at `path`, or `None` for any other metric.
     pub fn distribution(&self, path: &str, latency: Option<&LatencySet>) -> Option<Distribution> {
-        let (operation, percentile) = path.split_once("_us.")?;
+        let (operation, percentile) = path.rsplit_once("_us.")?;
         let quantile = percentile.parse::<Percentile>().ok()?.quantile();
         let (stored, histogram, delay_name) = match operation {
             "produce.response" => {
@@ -106,7 +107,7 @@ impl RunReport {
             "produce.service" => (self.produce.service_us, latency.map(|set| &set.produce_service), ""),
             "end_to_end" => (self.end_to_end_us, latency.map(|set| &set.end_to_end), "end-to-end"),
             "fetch" => (self.fetch_us, latency.map(|set| &set.fetch), ""),
-            _ => return None,
+            _ => (self.named_latency(scope(path)?, operation), None, ""),
         };
 
         let label = STANDARD_PERCENTILES
@@ -122,6 +123,15 @@ impl RunReport {
             None => stored_points(&stored?),
         };
         Some(Distribution { quantile, points, without_delay_us: bound.map(|bound| bound.low_us) })
+    }
+
+    /// Returns the latency of the group or topic `name` whose path ends with `operation`.
+    fn named_latency(&self, name: &str, operation: &str) -> Option<Percentiles> {
+        if let Some(group) = self.per_group.iter().find(|group| group.name == name) {
+            return group.end_to_end_us;
+        }
+        let topic = self.per_topic.iter().find(|topic| topic.name == name)?;
+        if operation.ends_with("end_to_end") { topic.end_to_end_us } else { topic.produce.response_us }
     }
 
     /// Judges one SLO of this run.

@@ -4,7 +4,7 @@ use crate::RunReport;
 use crate::run::data::{Origin, PACES};
 
 /// Flags that do not apply to the null broker.
-const NOT_FOR_NULL_BROKER: [&str; 15] = [
+const NOT_FOR_NULL_BROKER: [&str; 16] = [
     "null",
     "set",
     "broker-binary",
@@ -14,6 +14,7 @@ const NOT_FOR_NULL_BROKER: [&str; 15] = [
     "transactional",
     "command-config",
     "command-property",
+    "group",
     "group-protocol",
     "group-per-topic",
     "commit-interval",

@@ -202,8 +202,9 @@ impl SystemCapacity {
 
     /// The load apart from its rate, in one line.
     pub fn load(&self) -> Option<String> {
-        let RunReport { load, throughput_read, duration_s, .. } = &self.setup.as_ref()?.document;
-        let consumers = throughput_read.map_or(0, |_| u64::from(load.consumers) * u64::from(load.groups));
+        let document = &self.setup.as_ref()?.document;
+        let RunReport { load, throughput_read, duration_s, .. } = document;
+        let consumers = throughput_read.map_or(0, |_| document.total_consumers());
         Some(format!(
             "{} records · {} · {} · {}{} · {duration_s} s per rate",
             units::bytes(load.record_bytes),

@@ -209,6 +209,9 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
         "topic profiles".to_string(),
         checksum.map_or("none".to_string(), |crc| format!("checksum {crc:08x}")),
     );
+    let groups = report.settings.iter().filter(|setting| setting.name == "load.group");
+    let groups = groups.map(|setting| format!("[{}]", setting.value)).reduce(|a, b| format!("{a} {b}"));
+    out.insert("named groups".to_string(), groups.unwrap_or_else(|| "none".to_string()));
     // Also compare the weighted record sizes, because `record_bytes` is only their mean.
     let weights = report.setting("load.record-size").filter(|sizes| sizes.contains([',', ':']));
     out.insert("record size weights".to_string(), weights.unwrap_or("none").to_string());

@@ -31,13 +31,11 @@ pub struct ConsumerProgress {
 impl ConsumerProgress {
     /// `None` for a run without consumers.
     pub fn of(report: &RunReport) -> Option<Self> {
-        let groups = f64::from(report.load.groups.max(1));
         let capacity = queue_capacity(report).unwrap_or(f64::INFINITY);
-        let records_per_s = (report.throughput_read?.records_per_s / groups).min(capacity);
-        let mut backlog = vec![0.0];
-        for (index, interval) in report.intervals.iter().enumerate() {
-            backlog.push(backlog[index] + interval.records_in as f64 - interval.records_out as f64 / groups);
-        }
+        let (records_per_s, backlog) =
+            if report.per_group.is_empty() { equal_groups(report)? } else { named_groups(report)? };
+        let records_per_s = records_per_s.min(capacity);
+
         // Records that were never read have no end-to-end latency, so latency cannot confirm a backlog in that case.
         let skipped = report.check.found.expired > 0 || report.check.found.unchecked > 0;
         // Transactions and long fetch waits deliver records in bursts, which can look like a growing backlog. A real
@@ -50,9 +48,31 @@ impl ConsumerProgress {
     }
 }
 
+/// Returns the mean rate of groups that read all topics, and their backlog at the start and after each interval.
+fn equal_groups(report: &RunReport) -> Option<(f64, Vec<f64>)> {
+    let groups = f64::from(report.load.groups.max(1));
+    let mut backlog = vec![0.0];
+    for (index, interval) in report.intervals.iter().enumerate() {
+        backlog.push(backlog[index] + interval.records_in as f64 - interval.records_out as f64 / groups);
+    }
+    Some((report.throughput_read?.records_per_s / groups, backlog))
+}
+
+/// Like [`equal_groups`], for groups that may read only some topics. Their rate is the produced rate less the growth
+/// of their lag. Groups that lag by design do not count.
+fn named_groups(report: &RunReport) -> Option<(f64, Vec<f64>)> {
+    let lag = report.consumer_lag.as_ref().filter(|lag| lag.points.len() == report.intervals.len() + 1)?;
+    let growth = lag.end_records as f64 - lag.start_records as f64;
+    let records_per_s = report.throughput.records_per_s - growth / report.throughput.wall_s.max(1e-9);
+    Some((records_per_s.max(0.0), lag.points.iter().map(|point| point.records as f64).collect()))
+}
+
 /// Returns the rate at which the consumers of a share group can process records. It caps the reported rate, because
 /// earlier releases counted a record when it was fetched, which hid records still waiting to be processed.
 fn queue_capacity(report: &RunReport) -> Option<f64> {
+    if !report.per_group.is_empty() {
+        return None;
+    }
     let time: DurationArg = report.share_groups.and(report.setting("load.processing-time"))?.parse().ok()?;
     Some(f64::from(report.load.consumers) / time.0.as_secs_f64())
 }

@@ -70,6 +70,18 @@ fn producers_and_the_consumers_of_every_group_must_reach_the_rate() {
 }
 
 #[test]
+fn named_groups_limit_the_rate_only_by_the_lag_of_those_in_the_totals() {
+    let found = [1_000.0, 1_500.0].map(|rate| {
+        let mut run = crate::sample::distributed::with_named_rows(SYSTEM.run(rate));
+        run.document.consumer_lag = Some(crate::traffic::tail::ConsumerLag::of(0, 1, &run.intervals));
+        // The intervals do not count the records that the second group read.
+        run.document.load.groups = 2;
+        assess(&run, "01", rate, false).stopped_by
+    });
+    assert_eq!(found, [None, Some(Consumers)]);
+}
+
+#[test]
 fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
     let recovered = |report: &mut RunReport| {
         (report.intervals[8].records_out, report.intervals[9].records_out) = (0, 1_000);

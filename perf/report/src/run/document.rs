@@ -34,7 +34,7 @@ use crate::traffic::drain::BacklogDrain;
 use crate::traffic::events::TimelineEvent;
 use crate::traffic::faults::Faults;
 use crate::traffic::generator::GeneratorFacts;
-use crate::traffic::groups::ConsumerGroups;
+use crate::traffic::groups::{ConsumerGroups, GroupRow, TopicRow};
 use crate::traffic::send_delay::SendDelay;
 use crate::traffic::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 
@@ -97,6 +97,12 @@ pub struct RunReport {
     pub fetch_us: Option<Percentiles>,
     /// Load and latency by partition leader.
     pub per_broker: Vec<BrokerLoad>,
+    /// Latency, lag and rebalances of each named group.
+    #[serde(default)]
+    pub per_group: Vec<GroupRow>,
+    /// Latency, lag and rebalances of each named topic.
+    #[serde(default)]
+    pub per_topic: Vec<TopicRow>,
     /// The partitions with the highest mean response time, slowest first.
     pub slowest_partitions: Vec<SlowPartition>,
     /// The consumer lag over time. `None` unless consumers read the records as they were produced and the report
@@ -195,12 +201,12 @@ impl RunReport {
 
     /// Describes what a passed data check guarantees. For share groups, that excludes ordering.
     pub fn verified_property(&self) -> &'static str {
-        if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
+        if self.checks_order() { "read back in order and unchanged" } else { "accepted unchanged" }
     }
 
     /// Whether the data check covers the order of records. Share groups promise no order.
     pub fn checks_order(&self) -> bool {
-        self.share_groups.is_none()
+        self.share_groups.is_none() || self.per_group.iter().any(|group| group.protocol != "share")
     }
 
     /// Labels the formatted count of reordered records.

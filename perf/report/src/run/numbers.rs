@@ -7,6 +7,8 @@ const CORE: &str = "appended_bytes busy_share connections core leaders replicas"
 const DISK_INTERVAL: &str = "busy_share flush_us flushes length_s queue_depth read_bytes read_us reads start_s write_us writes written_bytes";
 const HOST_USAGE: &str = "busiest_cpu_share cpu_share disk_busy_share disk_iops disk_read_mb_per_s disk_write_mb_per_s \
                           network_in_mb_per_s network_out_mb_per_s steal_share";
+const LAG: &str = "end_records max_records start_records";
+const LAG_POINT: &str = "at_s records";
 const MACHINE: &str = "cores logical_block_bytes memlock_bytes memory_bytes";
 const PERIOD: &str = "length_s records_per_s records_read_per_s start_s";
 const SENT_BYTES: &str = "copied sendmsg_zc spliced";
@@ -40,8 +42,8 @@ const OBJECTS: &[(&str, &str)] = &[
     ("consumer_groups.join_us", LATENCY),
     ("consumer_groups.lag_records", LATENCY),
     ("consumer_groups.rebalance_pause_us", LATENCY),
-    ("consumer_lag", "end_records max_records start_records"),
-    ("consumer_lag.points[]", "at_s records"),
+    ("consumer_lag", LAG),
+    ("consumer_lag.points[]", LAG_POINT),
     ("drain", "disk_read_ratio generator_busy_share read_share start_s time_s"),
     ("drain.produce_before_us", LATENCY),
     ("drain.produce_during_us", LATENCY),
@@ -93,6 +95,17 @@ const OBJECTS: &[(&str, &str)] = &[
     ("per_broker[].produce.service_us", LATENCY),
     ("per_broker[].throughput", THROUGHPUT),
     ("per_broker[].throughput_read", THROUGHPUT),
+    ("per_group[]", "lost members rebalance_pauses rebalance_s redelivered restarts"),
+    ("per_group[].end_to_end_us", LATENCY),
+    ("per_group[].lag", LAG),
+    ("per_group[].lag.points[]", LAG_POINT),
+    ("per_group[].throughput_read", THROUGHPUT),
+    ("per_topic[]", "partitions rebalance_s"),
+    ("per_topic[].end_to_end_us", LATENCY),
+    ("per_topic[].lag", LAG),
+    ("per_topic[].lag.points[]", LAG_POINT),
+    ("per_topic[].produce.response_us", LATENCY),
+    ("per_topic[].throughput", THROUGHPUT),
     ("produce.response_us", LATENCY),
     ("produce.service_us", LATENCY),
     ("profile", "hertz"),

@@ -15,9 +15,51 @@ use crate::run::data::Interval;
 use crate::traffic::events::{EventKind, TimelineEvent};
 use crate::traffic::faults::{FaultCommand, FaultEffect, FaultPeriod, Faults, NormalRange};
 use crate::traffic::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
-use crate::traffic::groups::ConsumerGroups;
+use crate::traffic::groups::{ConsumerGroups, GroupRow, TopicProduce, TopicRow};
 use crate::traffic::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use crate::{Run, sample};
+
+/// Adds a fast group `payments`, a slow group `analytics` and the topic `orders` that both read.
+pub fn with_named_rows(mut run: Run) -> Run {
+    let report = &mut run.document;
+    let payments = GroupRow {
+        name: "payments".to_string(),
+        protocol: "consumer".to_string(),
+        members: 2,
+        topics: vec!["orders".to_string()],
+        in_totals: true,
+        throughput_read: report.throughput,
+        end_to_end_us: report.end_to_end_us,
+        lag: Some(ConsumerLag::of(40, 1, &run.intervals)),
+        rebalance_s: 0.0,
+        rebalance_pauses: 0,
+        restarts: 0,
+        lost: Some(0),
+        redelivered: 0,
+    };
+    let analytics = GroupRow {
+        name: "analytics".to_string(),
+        in_totals: false,
+        end_to_end_us: Some(sample::spread(4_000_000.0, 20_000)),
+        lag: Some(ConsumerLag::of(90_000, 1, &run.intervals)),
+        rebalance_s: 2.5,
+        rebalance_pauses: 2,
+        restarts: 1,
+        ..payments.clone()
+    };
+
+    report.per_topic = vec![TopicRow {
+        name: "orders".to_string(),
+        partitions: 6,
+        throughput: report.throughput,
+        produce: TopicProduce { response_us: report.produce.response_us },
+        end_to_end_us: analytics.end_to_end_us,
+        lag: analytics.lag.clone(),
+        rebalance_s: Some(analytics.rebalance_s),
+    }];
+    report.per_group = vec![analytics, payments];
+    run
+}
 
 /// [`sample::run`] with workers, both kinds of groups and three remote brokers.
 pub fn run(seed: u64) -> Run {

@@ -191,6 +191,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         partial: false,
         partial_reasons: Vec::new(),
         consumer_groups: None,
+        per_group: Vec::new(),
+        per_topic: Vec::new(),
         fetch_sessions: None,
         throttling: Some(load::Throttling::default()),
         compression_ratio: None,

@@ -1,15 +1,105 @@
-//! Consumer groups and share groups in a report.
+//! Consumer groups, share groups and named topics in a report.
 
 use load::group::ShareStats;
 use serde::{Deserialize, Serialize};
 use text::units;
 
-use crate::latency::figures::Percentiles;
+use super::tail::ConsumerLag;
+use crate::RunReport;
+use crate::latency::figures::{Percentiles, Rates};
+
+/// One named group during the measurement. The counts of the data check cover the whole run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct GroupRow {
+    /// The group's name in the workload.
+    pub name: String,
+    /// `classic`, `consumer`, `share` or `none`.
+    pub protocol: String,
+    /// The number of consumers.
+    pub members: u32,
+    /// The names of the topics that the group reads; empty for all topics.
+    pub topics: Vec<String>,
+    /// Whether the run's own consumer figures include the group. They leave out groups that lag by design.
+    pub in_totals: bool,
+    /// The records that the members processed.
+    pub throughput_read: Rates,
+    /// From the scheduled send until a member begins to process the record.
+    pub end_to_end_us: Option<Percentiles>,
+    /// The acknowledged records that the group had not processed; `None` unless the report includes every worker.
+    pub lag: Option<ConsumerLag>,
+    /// The time in which a rebalance paused at least one member.
+    pub rebalance_s: f64,
+    /// Rebalances, counted once for each member that they paused.
+    pub rebalance_pauses: u64,
+    /// The number of times that a member restarted.
+    pub restarts: u64,
+    /// Acknowledged records that the group never received; `None` if an incomplete data check found none.
+    pub lost: Option<u64>,
+    /// Records that the group received again at the same offset.
+    pub redelivered: u64,
+}
+
+impl GroupRow {
+    /// The members, protocol and topics in one line.
+    pub fn description(&self) -> String {
+        let protocol = match self.protocol.as_str() {
+            "none" => "manual assignment".to_string(),
+            protocol => format!("{protocol} protocol"),
+        };
+        let topics = if self.topics.is_empty() { "all topics".to_string() } else { self.topics.join(", ") };
+        format!("{} · {protocol} · {topics}", units::counted(self.members.into(), "member"))
+    }
+}
+
+/// One named topic during the measurement.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TopicRow {
+    /// The name of the topic's profile.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// The acknowledged records.
+    pub throughput: Rates,
+    /// The produce latency.
+    pub produce: TopicProduce,
+    /// The end-to-end latency over all groups that read the topic.
+    pub end_to_end_us: Option<Percentiles>,
+    /// The lag in this topic of the named group with the highest peak, or the mean of unnamed groups.
+    pub lag: Option<ConsumerLag>,
+    /// The highest [`GroupRow::rebalance_s`] of the named groups that read the topic.
+    pub rebalance_s: Option<f64>,
+}
+
+/// The produce latency of a topic. It has no service time, because a request can carry several topics.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct TopicProduce {
+    /// From the scheduled send to the acknowledgement.
+    pub response_us: Option<Percentiles>,
+}
+
+impl RunReport {
+    /// The number of consumers in all groups.
+    pub fn total_consumers(&self) -> u64 {
+        if self.per_group.is_empty() {
+            return u64::from(self.load.consumers) * u64::from(self.load.groups);
+        }
+        self.per_group.iter().map(|group| u64::from(group.members)).sum()
+    }
+
+    /// Names the groups that the run's own consumer figures leave out, if any.
+    pub fn totals_note(&self) -> Option<String> {
+        let left_out = self.per_group.iter().filter(|group| !group.in_totals);
+        let names: Vec<&str> = left_out.map(|group| group.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!("the run's end-to-end latency, read throughput and lag leave out {}", names.join(", "))
+        })
+    }
+}
 
 /// All consumer groups of a run during the measurement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerGroups {
-    /// `classic` or `consumer` (KIP-848).
+    /// `classic`, `consumer` (KIP-848), or `classic+consumer` for named groups of both kinds.
     pub protocol: String,
     /// Successful OffsetCommit requests.
     pub commits: u64,

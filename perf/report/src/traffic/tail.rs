@@ -1,5 +1,7 @@
 //! The report sections that locate tail latency: brokers, partitions and consumer lag.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::latency::figures::{Percentiles, Produce, Rates};
@@ -67,14 +69,27 @@ impl ConsumerLag {
     pub fn of(start_backlog: i64, groups: usize, intervals: &[Interval]) -> ConsumerLag {
         // The backlog is negative while consumers have records whose acknowledgement is still in flight.
         let per_group = |backlog: i64| backlog.max(0) as u64 / groups.max(1) as u64;
-        let (mut backlog, start_records) = (start_backlog, per_group(start_backlog));
-        let mut points = vec![LagPoint { at_s: 0.0, records: start_records }];
+        let mut backlog = start_backlog;
+        let mut points = vec![(Duration::ZERO, per_group(backlog))];
         for interval in intervals {
             backlog = backlog.saturating_add(interval.counts.backlog_growth(groups));
-            points.push(LagPoint { at_s: interval.end().as_secs_f64(), records: per_group(backlog) });
+            points.push((interval.end(), per_group(backlog)));
         }
-        let max_records = points.iter().map(|point| point.records).fold(0, u64::max);
-        ConsumerLag { start_records, end_records: per_group(backlog), max_records, points }
+        ConsumerLag::from_points(points)
+    }
+
+    /// Summarizes the lag in records at times from the start to the end of the measurement.
+    pub fn from_points(points: Vec<(Duration, u64)>) -> ConsumerLag {
+        let records = || points.iter().map(|(_, records)| *records);
+        ConsumerLag {
+            start_records: records().next().unwrap_or(0),
+            end_records: records().next_back().unwrap_or(0),
+            max_records: records().max().unwrap_or(0),
+            points: points
+                .iter()
+                .map(|&(at, records)| LagPoint { at_s: at.as_secs_f64(), records })
+                .collect(),
+        }
     }
 }
 

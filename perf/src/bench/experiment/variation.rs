@@ -46,7 +46,7 @@ impl Variation {
         if is_fixed { Err(self.conflict()) } else { Ok(()) }
     }
 
-    /// Refuses a `--topic-profile` with a key that the sweep would have to override.
+    /// Refuses a `--topic-profile` or `--group` with a key that the sweep would have to override.
     pub(crate) fn check_topic_profiles(&self, load: &LoadOptions) -> Result<(), UsageError> {
         let name = &self.name;
         // A parameter that is not a load option cannot conflict, and the caller reports invalid values.
@@ -62,6 +62,12 @@ impl Variation {
                         "--vary {name} conflicts with a key of --topic-profile '{profile}'; remove that key"
                     )));
                 }
+            }
+            if let Some(group) = load.group.iter().find(|group| (*group).clone().without(&varied) != **group)
+            {
+                return Err(UsageError::new(format!(
+                    "--vary {name} conflicts with a key of --group '{group}'; remove that key"
+                )));
             }
         }
         Ok(())

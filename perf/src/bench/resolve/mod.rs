@@ -2,6 +2,7 @@
 //! Each value is recorded with its origin for the report.
 
 mod clients;
+mod groups;
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg, SizeRan
 
 use self::clients::{batch_bytes, fetch_limits, producer_limits};
 use super::load_options::{GroupProtocolArg, LoadOptions};
+use super::named_group;
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
 use crate::quantity::{AcksArg, RatePlan, ThreadsArg, TransactionSizeArg};
@@ -159,6 +161,7 @@ pub fn resolve_load(flags: &LoadOptions, file: &LoadOptions, topic: String) -> R
     topic_profile::apply(&topic_profiles(&mut p), &mut plan);
     plan.limits = producer_limits(&mut p, &plan);
     plan.fetch = fetch_limits(&mut p, &plan);
+    groups::apply(&mut p, &mut plan);
     note_distinct_values(&mut p, &plan);
     (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     let threads = p.maybe("threads", |k| &k.threads);
@@ -192,6 +195,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
     let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
     let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 }.into());
     let codec = p.pick("compression", |k| &k.compression, || CodecArg(Codec::None)).0;
+    let duration = named_group::default_duration(p.flags, p.file, Duration::from_secs(30));
     Plan {
         brokers: Vec::new(),
         access: ConnectionConfig::default(),
@@ -223,6 +227,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
             _ => p.pick("consumers", |k| &k.consumers, || 2),
         },
         groups: p.maybe("groups", |k| &k.groups).unwrap_or(1),
+        named_groups: Vec::new(),
         membership: membership(p, mode),
         queue: queue(p, mode),
         start_at: p.maybe("start-at", |k| &k.start_at).unwrap_or_default(),
@@ -235,7 +240,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         warm_up: p.pick("warmup", |k| &k.warmup, || DurationArg(Duration::from_secs(5))).0,
         warm_rule: warm_rule(p),
         transaction: p.maybe("transactional", |k| &k.transactional).map(|size| size.0),
-        duration: p.pick("duration", |k| &k.duration, || DurationArg(Duration::from_secs(30))).0,
+        duration: p.pick("duration", |k| &k.duration, || DurationArg(duration)).0,
         interval: Duration::from_secs(1),
         bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
         preload_bytes: preload_bytes(p, mode),

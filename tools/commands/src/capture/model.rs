@@ -109,6 +109,7 @@ impl<'a> TopicModel<'a> {
         // Java's is idempotent by default.
         let shares_requests = sample.anonymous_batches < sample.batches / 2.0;
         let profile = TopicProfile {
+            name: None,
             partitions: source.partition_count,
             weight: rates.records,
             partition_weights: if is_even { Vec::new() } else { partition_rates },

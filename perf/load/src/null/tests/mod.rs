@@ -1,6 +1,7 @@
 //! End-to-end tests of the load generator against the null broker, with and without injected faults.
 
 mod cluster;
+mod named_groups;
 mod profiles;
 mod slices;
 mod topics;
@@ -90,6 +91,7 @@ fn plan(broker: &NullBroker) -> Plan {
         producers: 2,
         consumers: 2,
         groups: 1,
+        named_groups: Vec::new(),
         start_at: StartAt::End,
         catch_up: 0,
         catch_up_after: Duration::ZERO,

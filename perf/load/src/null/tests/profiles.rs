@@ -13,6 +13,7 @@ const FULL: i32 = 17;
 fn largest_batch_and_request(burst_batches: usize, change: impl FnOnce(&mut Plan)) -> (i32, usize) {
     let exactly = |value| Distribution::new(Sizes { min: value, max: value }, Vec::new());
     let profile = TopicProfile {
+        name: None,
         partitions: 3,
         weight: 1.0,
         partition_weights: Vec::new(),

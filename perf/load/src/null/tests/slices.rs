@@ -10,7 +10,7 @@ use crate::plan::{Slice, Worker};
 use crate::workers::WorkerLink;
 use crate::{MergeError, PartialRun, SliceResult, merge};
 
-fn broker(fault: Option<InjectedFault>) -> NullBroker {
+pub(super) fn broker(fault: Option<InjectedFault>) -> NullBroker {
     let options = Options { keep: true, ..Options::default() };
     NullBroker::launch_with(options, |state| state.plant = fault).expect("a broker")
 }
@@ -20,7 +20,7 @@ fn worker(index: usize) -> Option<Worker> {
 }
 
 /// Runs two workers, with one and two threads respectively, and returns their stored results.
-fn two_workers(plan: &Plan) -> Vec<SliceResult> {
+pub(super) fn two_workers(plan: &Plan) -> Vec<SliceResult> {
     let run_worker = |index: usize| {
         let plan = Plan { worker: worker(index), threads: index + 1, ..plan.clone() };
         let cleans_up = AtomicBool::new(false);

@@ -53,6 +53,13 @@ pub(crate) fn load_line(report: &RunReport) -> String {
         (None, Some(_)) => groups("share group"),
         (None, None) => String::new(),
     };
+    let consumers = match report.per_group.len() as u64 {
+        0 => format!("{groups}{}", units::counted(load.consumers.into(), "consumer")),
+        named => {
+            let members = units::counted(report.total_consumers(), "consumer");
+            format!("{members} in {}", units::counted(named, "named group"))
+        }
+    };
     let mut parts = vec![
         load.arrivals.label(),
         format!(
@@ -64,7 +71,7 @@ pub(crate) fn load_line(report: &RunReport) -> String {
         load.linger(),
         load.layout(),
         units::counted(load.producers.into(), "producer"),
-        format!("{groups}{}", units::counted(load.consumers.into(), "consumer")),
+        consumers,
         brokers(report),
         format!("{}{}", report.durability.displayed(), load.extras()),
     ];

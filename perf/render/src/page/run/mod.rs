@@ -15,6 +15,7 @@ pub(super) mod groups;
 pub(super) mod header;
 pub(super) mod hosts;
 pub(super) mod layout;
+mod named;
 pub(super) mod profile;
 pub(super) mod stages;
 pub(super) mod transactions;
