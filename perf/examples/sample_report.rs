@@ -1,4 +1,4 @@
-//! Writes each kind of benchmark report from synthetic data: a valid run, an invalid run, comparisons, a trend, a
+//! Writes each kind of benchmark report from synthetic data: runs for each question, a noisy run, comparisons, a trend, a
 //! sweep, a capacity search and a `versus` comparison.
 //!
 //! Usage: `cargo run -p perf --example sample_report -- DIR [--one-run]`. The flag writes only the valid run.
@@ -13,6 +13,7 @@ use report::compare::trend::history::RunHistory;
 use report::compare::trend::series::{TrendDocument, TrendOptions};
 use report::compare::{self, CompareOptions, runs};
 use report::run::cause::InvalidCause;
+use report::run::data::Arrivals;
 use report::{Run, sample};
 
 /// Milliseconds between the starts of consecutive runs.
@@ -20,7 +21,7 @@ const STEP_MS: u64 = 40_000;
 
 fn main() -> anyhow::Result<()> {
     let dir = PathBuf::from(std::env::args().nth(1).unwrap_or_else(|| "sample-report".to_string()));
-    let run = sample::run(7);
+    let run = sample_run(7, 1.0);
     render::save::run(&run, &dir)?;
     render::summary::print_summary(&run);
     // The report page links to this file.
@@ -33,7 +34,7 @@ fn main() -> anyhow::Result<()> {
     for pair in 0..5_u64 {
         for (side, slowness, position) in [("a", 1.0, 2 * pair), ("b", 0.9, 2 * pair + 1)] {
             let unrest = 1.0 + 0.01 * (position * 7 % 5) as f64;
-            let mut run = sample::slowed(100 + position, slowness * unrest);
+            let mut run = sample_run(100 + position, slowness * unrest);
             run.document.started_unix_ms += position * STEP_MS;
             run.document.run_id = format!("{side}-{pair}");
             render::save::run(&run, &dir.join(side).join(&run.document.run_id))?;
@@ -51,27 +52,52 @@ fn main() -> anyhow::Result<()> {
     let mut distributed = report::sample::distributed::run(7);
     distributed.document.profile = None;
     render::save::run(&distributed, &dir.join("distributed"))?;
+    write_other_questions(&dir, &run)?;
     write_overlay(&dir)?;
     write_sweep(&dir)?;
     write_trend(&dir, &run)?;
 
-    let Run { mut document, latency, intervals } = sample::run(7);
+    let Run { mut document, latency, intervals } = run.clone();
     document.validity.steal_share = Some(0.06);
     document.validity.add(InvalidCause::Steal, "6.0 % of CPU time was taken by the hypervisor (steal)");
     document.profile = None;
-    let disturbed = Run { document, latency, intervals }.with_derived_fields();
-    render::save::run(&disturbed, &dir.join("disturbed"))?;
-    render::summary::print_summary(&disturbed);
+    let noisy = Run { document, latency, intervals }.with_derived_fields();
+    render::save::run(&noisy, &dir.join("noisy"))?;
+    render::summary::print_summary(&noisy);
 
     write_capacity(&dir)?;
 
     let versus = dir.join("versus");
     let document =
-        render::sample::write_versus(&versus, |position, slowness| sample::slowed(200 + position, slowness))?;
+        render::sample::write_versus(&versus, |position, slowness| sample_run(200 + position, slowness))?;
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(versus.join("index.html"), page::versus(&document, &versus, &page::Banner::None))?;
     println!("versus  {}", versus.join("index.html").display());
     write_index(&dir)
+}
+
+/// Returns a run without faults, whose latencies are multiplied by `slowness`.
+fn sample_run(seed: u64, slowness: f64) -> Run {
+    let mut run = sample::slowed(seed, slowness);
+    run.document.failover = None;
+    run.with_derived_fields()
+}
+
+/// Writes a closed loop, a drain and a failover, each of which opens with another answer than `run`.
+fn write_other_questions(dir: &Path, run: &Run) -> anyhow::Result<()> {
+    let mut closed_loop = run.clone();
+    closed_loop.document.load.arrivals = Arrivals::Closed { depth: 5 };
+
+    let runs = [
+        ("closed-loop", closed_loop),
+        ("drain", sample::with_drain(run.clone())),
+        ("failover", sample::run(7)),
+    ];
+    for (name, mut run) in runs {
+        run.document.profile = None;
+        render::save::run(&run.with_derived_fields(), &dir.join(name))?;
+    }
+    Ok(())
 }
 
 /// Writes an index page that lists one report of each kind, and an unreadable report whose name needs escaping.
@@ -81,7 +107,7 @@ fn write_index(dir: &Path) -> anyhow::Result<()> {
     [&broken, &pairs].into_iter().try_for_each(std::fs::create_dir_all)?;
     std::fs::write(broken.join("report.json"), "{")?;
     for (from, up, names) in [
-        (&runs, "..", &["curve", "distributed", "disturbed", "versus"][..]),
+        (&runs, "..", &["curve", "distributed", "noisy", "versus"][..]),
         (&pairs, "../..", &["a", "b", "comparison.json"][..]),
     ] {
         for name in names.iter().filter(|name| !from.join(name).exists()) {
@@ -109,7 +135,7 @@ fn write_capacity(dir: &Path) -> anyhow::Result<()> {
 fn write_sweep(dir: &Path) -> anyhow::Result<()> {
     let mut sets = Vec::new();
     for (seed, partitions, slowness) in [(300, 10, 1.0), (301, 100, 1.3), (302, 1_000, 2.6)] {
-        let (mut run, folder) = (sample::slowed(seed, slowness), dir.join(format!("sweep/{partitions}")));
+        let (mut run, folder) = (sample_run(seed, slowness), dir.join(format!("sweep/{partitions}")));
         run.document.load.partitions = partitions;
         render::save::run(&run, &folder)?;
         sets.push(runs::RunSet { label: Some(format!("{partitions}")), ..runs::read(&folder)? });

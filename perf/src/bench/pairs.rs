@@ -280,10 +280,11 @@ fn judge(
 
     let (json, notice) =
         (serde_json::to_string_pretty(&document)?, FailedValue::notice(parameter, &document.failures));
-    let table = Screen::output().shown(&overlay::render(&document, TextFormat::Plain));
+    let table = Screen::output().shown(&overlay::render(&document, &sources, TextFormat::Plain));
     publish("sweep.json", json, table, &|here: &Path| {
         let banner = page::Banner::for_failures(parameter, &document.failures);
-        page::sweep_by(&document.metrics, parameter, sets, here, &banner)
+        let verdicts: Vec<_> = document.sources.iter().map(|entry| entry.verdict.clone()).collect();
+        page::sweep_by(&document.metrics, parameter, sets, &verdicts, here, &banner)
     })?;
 
     if !notice.is_empty() {

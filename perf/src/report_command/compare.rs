@@ -120,7 +120,7 @@ fn show_capacity(args: &CompareArgs, sweeps: &[SweepInput]) -> anyhow::Result<u8
 
 fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocument) -> anyhow::Result<u8> {
     args.output.write_page(|here| page::overlay(document, sources, here, &Banner::None))?;
-    args.output.print(document, |format| overlay::render(document, format))?;
+    args.output.print(document, |format| overlay::render(document, sources, format))?;
     args.output.mention_page();
     if document.data_check_failed() && !args.force {
         return Ok(exit::DATA_CHECK);

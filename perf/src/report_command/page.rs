@@ -31,7 +31,8 @@ pub(super) fn run(args: &PageArgs) -> anyhow::Result<()> {
             sets.push(RunSet { label: Some(value.name.clone()), ..read_runs(&value.dir(dir))? });
         }
         let banner = Banner::for_failures(&sweep.parameter, &sweep.failures);
-        page::sweep_by(&sweep.metrics, &sweep.parameter, &sets, dir, &banner)
+        let verdicts: Vec<_> = sweep.sources.iter().map(|value| value.verdict.clone()).collect();
+        page::sweep_by(&sweep.metrics, &sweep.parameter, &sets, &verdicts, dir, &banner)
     } else if dir.join("curve.json").is_file() {
         page::curve_in(&curve::read(dir)?, dir, &Banner::None)
     } else {

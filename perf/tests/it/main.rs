@@ -2,5 +2,6 @@
 
 mod capacity;
 mod distributed_report;
+mod first_screen;
 mod report;
 mod schema;

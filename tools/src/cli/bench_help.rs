@@ -23,7 +23,7 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "bench compare",
         "Compare two settings, binaries or clusters",
-        "vary metric pairs brokers workload rate duration broker-hosts slo out",
+        "threshold vary metric pairs brokers workload rate duration broker-hosts slo out",
     ),
     (
         "bench versus",
@@ -43,7 +43,7 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "report compare",
         "Compare saved runs, searches and imported results",
-        "metric force json markdown html",
+        "threshold metric force json markdown html",
     ),
     (
         "report trend",

@@ -77,7 +77,7 @@ fn comparing_two_settings_interleaves_runs_and_gives_a_verdict() {
     let (said, noted) = (text(&output.stdout), text(&output.stderr));
     // Accept any verdict, because a busy machine can make either side look slower.
     assert!(matches!(output.status.code(), Some(0 | 6 | 10)), "{said}{noted}");
-    assert!(said.contains("\nVERDICT  ") && said.contains("5 pairs, interleaved"), "{said}{noted}");
+    assert!(said.starts_with("VERDICT  ") && said.contains("5 pairs, interleaved"), "{said}{noted}");
     let document = json(&place.path().join("out/comparison.json"));
     assert_eq!(document["a"]["label"], "partitions=2");
     assert_eq!(document["b"]["label"], "partitions=3 rate=900");
@@ -174,7 +174,7 @@ fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
     let place = directory();
     let out = place.path().join("out");
     let (code, said) = compare(&place, "--null --vary partitions=2,3,4 --pairs 2");
-    assert_eq!((code, said.matches(": limited by ").count()), (Some(0), 3), "{said}");
+    assert_eq!((code, said.matches("(partitions=").count()), (Some(0), 3), "{said}");
     for (run, partitions) in [("a/01", 2), ("b/02", 3), ("c/03", 4), ("c/04", 4), ("b/05", 3), ("a/06", 2)] {
         assert_eq!(json(&out.join(run).join("report.json"))["load"]["partitions"], partitions, "{run}");
     }

@@ -61,7 +61,7 @@ fn page_opens_with_the_load_and_each_caveat_once_and_lists_the_tuning() {
     });
 
     let open = page.split("<details class=\"fold").next().expect("a first screen");
-    for text in [" records in ", "<th>limited by", "Ringlog used epoll", "clock error"] {
+    for text in [" records in ", "<th>bottleneck", "Ringlog used epoll", "clock error"] {
         assert_eq!(open.matches(text).count(), 1, "{text}");
     }
     assert!(page.contains("last.setting=1"));
@@ -80,7 +80,7 @@ fn chart_of_several_loads_includes_the_rows_without_a_factor() {
     let (_dir, _, page) = drawn(|document| document.rows[2].ours.workload = "another".to_string());
     let chart = page.split("</svg>").next().expect("a chart");
     assert!(chart.contains(">durable-tail</text>") && chart.contains(">price</text>"));
-    assert_eq!(chart.matches(">no factor</text>").count(), 2);
+    assert_eq!(chart.matches(">not comparable</text>").count(), 2);
 }
 
 #[test]

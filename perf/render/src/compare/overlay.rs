@@ -2,19 +2,19 @@
 
 use console::truncate_str;
 use report::compare::overlay::{OverlayDocument, OverlayEntry};
-use report::compare::source::{LatencySummary, Operation, SourceFacts};
+use report::compare::source::{LatencySummary, Operation, Source, SourceFacts};
 use report::identity;
 use report::run::data::CheckVerdict;
 use text::units;
 
+use super::headline;
 use super::writer::TextFormat;
 
 /// The headings of [`fact_cells`].
 pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
 
-/// The widest values with which a sweep's first table and its latency tables fit into 100 columns.
-const VALUE_WIDTH_MAX: usize = 36;
-const SHORT_VALUE_WIDTH_MAX: usize = 16;
+/// The widest value with which a sweep's table fits into 100 columns.
+const VALUE_WIDTH_MAX: usize = 20;
 
 /// Returns the table cells for a source's broker, workload, data check and rate.
 pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
@@ -32,36 +32,47 @@ pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
     .map(|cell| cell.unwrap_or_else(|| "unknown".to_string()))
 }
 
-/// The sources, one table per operation, and the notes.
-pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
-    let mut out = match &document.parameter {
-        Some(parameter) => value_table(document, parameter, format),
-        None => source_table(document, format),
-    };
-    for operation in document.operations() {
+/// The answer, the figures of the `sources` that `document` describes, and the notes.
+pub fn render(document: &OverlayDocument, sources: &[Source], format: TextFormat) -> String {
+    let notes = format.notes(&document.notes());
+    if let Some(parameter) = &document.parameter {
+        let answer = headline::result(&headline::named_by(parameter, sources.to_vec()), &document.metrics);
+        return format.heading(&answer) + &value_table(document, parameter, format) + &notes;
+    }
+
+    let mut out = format.heading(&headline::result(sources, &document.metrics));
+    out += &source_table(document, format);
+    for operation in document.operations().into_iter().filter(|operation| is_shown(document, *operation)) {
         out += &format.heading(operation.title());
         out += &latency_table(document, operation, format);
     }
-    out + &format.notes(&document.notes())
+    out + &notes
+}
+
+/// Service time closely follows response time, so it is left to the page unless a source has nothing else.
+fn is_shown(document: &OverlayDocument, operation: Operation) -> bool {
+    operation != Operation::ProduceService
+        || document.sources.iter().any(|entry| entry.latency_us.keys().next() == Some(&operation))
 }
 
 /// Lists the values of a sweep. They share their broker and workload, which the command has already printed.
 fn value_table(document: &OverlayDocument, parameter: &str, format: TextFormat) -> String {
+    let main = document.operations().first().copied().unwrap_or(Operation::Unknown);
     let row = |entry: &OverlayEntry| {
-        let [_, _, check, rate] = fact_cells(&entry.facts);
-        let marks = Vec::from_iter(
-            entry.facts.saturated.then_some("saturated").into_iter().chain(entry.facts.caveat),
-        );
-        vec![labelled_value(entry, VALUE_WIDTH_MAX), marks.join(", "), check, rate]
+        let [.., rate] = fact_cells(&entry.facts);
+        let mark = entry.facts.caveat.or(entry.facts.saturated.then_some("saturated")).unwrap_or_default();
+        let value = format!("{} {}", entry.id, truncate_str(&entry.facts.name, VALUE_WIDTH_MAX, "…"));
+
+        let [own, end_to_end] = [main, Operation::EndToEnd]
+            .map(|operation| entry.latency_us.get(&operation).copied().unwrap_or_default());
+        let latencies = [own.p50, own.p99, own.p999, end_to_end.p99]
+            .map(|us| us.map_or_else(|| "–".to_string(), |us| units::with_unit(us, "us")));
+        [value, mark.to_string(), rate].into_iter().chain(latencies).collect()
     };
 
-    let headings = [&truncate_str(parameter, VALUE_WIDTH_MAX, "…"), "", FACT_HEADINGS[2], FACT_HEADINGS[3]];
-    format.heading(&format!("Results by {parameter}"))
-        + &format.table(&headings, 3, document.sources.iter().map(row))
-}
-
-fn labelled_value(entry: &OverlayEntry, width: usize) -> String {
-    format!("{} {}", entry.id, truncate_str(&entry.facts.name, width, "…"))
+    let parameter = truncate_str(parameter, VALUE_WIDTH_MAX, "…");
+    let headings = [&parameter, "", "records/s", "p50", "p99", "p99.9", "end-to-end p99"];
+    format.table(&headings, 2, document.sources.iter().map(row))
 }
 
 fn source_table(document: &OverlayDocument, format: TextFormat) -> String {
@@ -81,7 +92,6 @@ fn latency_table(document: &OverlayDocument, operation: Operation, format: TextF
         let summary = entry.latency_us.get(&operation)?;
         let mark = if entry.facts.saturated { " (saturated)" } else { "" };
         let mut cells = vec![Some(match format {
-            _ if document.parameter.is_some() => labelled_value(entry, SHORT_VALUE_WIDTH_MAX),
             // The names would not fit into 80 columns.
             TextFormat::Plain => format!("{}{mark}", entry.id),
             TextFormat::Markdown => format!("{} {}{mark}", entry.id, entry.facts.name),
@@ -103,7 +113,6 @@ mod tests {
     use super::*;
     use report::Run;
     use report::compare::runs::RunSet;
-    use report::compare::source::Source;
     use report::run::data::BrokerFacts;
     use report::sample;
 
@@ -136,10 +145,13 @@ mod tests {
             source
         });
         let document = OverlayDocument::new(&sources, String::new());
-        let text =
-            render(&OverlayDocument { parameter: Some("keys".to_owned()), ..document }, TextFormat::Plain);
+        let text = render(
+            &OverlayDocument { parameter: Some("keys".to_owned()), ..document },
+            &sources,
+            TextFormat::Plain,
+        );
 
-        assert!(text.starts_with("Results by keys\n") && text.contains("A 10 "), "{text}");
+        assert!(text.contains("(keys=10, ") && text.contains("A 10 "), "{text}");
         let mut rows = text.lines().filter(|line| line.starts_with("  "));
         assert!(rows.all(|row| row.chars().count() <= 100), "{text}");
     }

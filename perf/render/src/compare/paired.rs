@@ -4,37 +4,32 @@ use std::fmt::Write;
 
 use report::compare::metric_comparison::RatioKind;
 use report::compare::sentence::{pairs_words, verdict};
-use report::compare::verdict::{ComparisonDocument, MergedLatencies};
+use report::compare::verdict::ComparisonDocument;
 use report::identity::workload_label;
-use report::latency::figures::Percentiles;
-use report::latency::quantile::STANDARD_PERCENTILES;
 use report::run::data::displayed_durability;
 use text::terminal::Screen;
-use text::units;
 
 use super::table::{Table, in_markdown};
 
-/// Formats the comparison for a terminal. Intervals and thresholds are omitted if they do not fit.
+/// Formats the verdict and the deciding metrics for a terminal. Intervals and thresholds are omitted if they do not
+/// fit.
 pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
-    let (table, narrow) = table(document).text(screen.width);
-    let mut out = head(document);
-    out.push_str(&table);
-    out.push_str(" * Primary metrics determine the verdict. The others are informational.\n");
-    if narrow {
-        out.push_str(" Use a wider terminal, --markdown or --html to see intervals and thresholds.\n");
-    }
-    out.push('\n');
-    merged(&mut out, document);
-    if !document.differences.is_empty() {
-        out.push_str(" settings that differ\n");
-        for difference in &document.differences {
-            let _ = writeln!(out, "   {}: {} → {}", difference.name, difference.a, difference.b);
-        }
+    let deciding: Vec<_> = document.primary().cloned().collect();
+    let mut out = format!("VERDICT  {}\n{}", verdict(document), head(document));
+    out.push_str(&Table { rows: &deciding, ..table(document) }.text(screen.width));
+
+    // The label of a side already names its settings.
+    if document.b.label.is_none() && !document.differences.is_empty() {
+        let changes: Vec<String> = document
+            .differences
+            .iter()
+            .map(|change| format!("{}: {} → {}", change.name, change.a, change.b))
+            .collect();
+        let _ = writeln!(out, " settings that differ: {}", changes.join(" · "));
     }
     for warning in &document.warnings {
         let _ = writeln!(out, " note: {warning}");
     }
-    let _ = writeln!(out, "\nVERDICT  {}", verdict(document));
     screen.shown(&out)
 }
 
@@ -84,41 +79,5 @@ fn head(document: &ComparisonDocument) -> String {
         displayed_durability(&document.durability),
         document.hardware_id
     );
-    out.push('\n');
     out
-}
-
-/// Appends each side's percentiles over all its runs, with the sample counts.
-fn merged(out: &mut String, document: &ComparisonDocument) {
-    type Of = fn(&MergedLatencies) -> Option<&Percentiles>;
-    let rows: [(&str, Of); 3] = [
-        ("response", |m| m.response_us.as_ref()),
-        ("service", |m| m.service_us.as_ref()),
-        ("end2end", |m| m.end_to_end_us.as_ref()),
-    ];
-    let fetch: (&str, Of) = ("fetch", |m| m.fetch_us.as_ref());
-    let measured = rows.iter().any(|(_, of)| of(&document.a.merged).is_some());
-    let _ = write!(out, " all merged, ms");
-    for rung in STANDARD_PERCENTILES {
-        let _ = write!(out, "{:>9}", rung.label);
-    }
-    let _ = writeln!(out, "{:>9}{:>11}", "max", "samples");
-    for (name, of) in rows.into_iter().chain((!measured).then_some(fetch)) {
-        for (side, results) in [("A", &document.a), ("B", &document.b)] {
-            let Some(figures) = of(&results.merged) else { continue };
-            let mark = if results.saturated { " saturated" } else { "" };
-            let _ = write!(out, "   {name:9}{side}  ");
-            for value in figures.ladder() {
-                let text = value.map_or_else(|| "-".to_string(), milliseconds);
-                let _ = write!(out, "{text:>9}");
-            }
-            let _ =
-                writeln!(out, "{:>9}{:>11}{mark}", milliseconds(figures.max), units::grouped(figures.count));
-        }
-    }
-    out.push('\n');
-}
-
-fn milliseconds(us: f64) -> String {
-    units::milliseconds((us * 1e3).round() as u64)
 }

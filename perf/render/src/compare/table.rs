@@ -34,7 +34,7 @@ impl Table<'_> {
             _ => row.change_words(),
         };
         [
-            format!("{}{}", if row.primary { "* " } else { "  " }, row.label),
+            row.label.clone(),
             row.shown(row.a),
             row.shown(row.b),
             ratio,
@@ -45,27 +45,31 @@ impl Table<'_> {
     }
 
     /// Renders the table for a terminal. If it is wider than `width`, shortens each finding to one word and omits the
-    /// [`WIDE_ONLY`] columns. Returns the text and whether it was shortened.
-    pub fn text(&self, width: Option<usize>) -> (String, bool) {
+    /// [`WIDE_ONLY`] columns.
+    pub fn text(&self, width: Option<usize>) -> String {
         let mut rows: Vec<[String; 7]> =
             std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
         let wide = with_columns(&rows, |_| true);
         let longest = wide.lines().map(columns).max().unwrap_or(0);
         if width.is_none_or(|width| longest <= width) {
-            return (wide, false);
+            return wide;
         }
         for finding in rows.iter_mut().map(|row| &mut row[6]) {
             finding.truncate(finding.find(" (").unwrap_or(finding.len()));
         }
-        (with_columns(&rows, |column| !WIDE_ONLY.contains(&column)), true)
+        with_columns(&rows, |column| !WIDE_ONLY.contains(&column))
     }
 
-    /// Renders the table as Markdown, for a pull request.
+    /// Renders the table as Markdown, for a pull request. The deciding metrics are bold.
     pub fn markdown(&self) -> String {
         let heads = self.heads();
         let mut out = format!("| metric | {} |\n|---|--:|--:|--:|--:|--:|---|\n", heads[1..].join(" | "));
         for row in self.rows {
-            let _ = writeln!(out, "| {} |", self.cells(row).map(|cell| in_markdown(&cell)).join(" | "));
+            let mut cells = self.cells(row).map(|cell| in_markdown(&cell));
+            if row.primary {
+                cells[0] = format!("**{}**", cells[0]);
+            }
+            let _ = writeln!(out, "| {} |", cells.join(" | "));
         }
         out
     }

@@ -1,12 +1,17 @@
 //! Formats the results for the terminal and as a table.
 
-use report::versus::document::{
-    ResultDocument, RowDocument, RunsSummary, Side, SlotTime, VersusReport, clock_note,
-};
+use report::judge::Finding;
+use report::latency::percentile::Percentile;
+use report::versus::document::{ResultDocument, RowDocument, RunsSummary, Side, VersusReport, clock_note};
 use report::versus::marks;
+use text::layout::TableLayout;
 use text::{terminal, units};
 
 use super::table::in_markdown;
+use crate::answer::capitalized;
+
+/// The number of metrics that the terminal shows for a row, besides its losses.
+const METRICS_SHOWN: usize = 4;
 
 /// Formats the rows as a Markdown table, with the command that reproduces each.
 pub fn markdown(document: &VersusReport) -> String {
@@ -150,73 +155,91 @@ fn number(value: Option<f64>) -> String {
     }
 }
 
+/// States a row's main metric for both sides, and the outcome. The page and the terminal open with this sentence.
+pub(crate) fn answer(row: &RowDocument) -> Option<String> {
+    let result = row.results.first()?;
+    let compared = row.compared().into_iter().next()?;
+    let [ours, theirs] = row.side_names();
+    let figures = format!(
+        "{} is {} for {ours} ({}) and {} for {theirs} ({})",
+        result.label,
+        compared.shown(result.ours),
+        row.ours.mode,
+        compared.shown(result.theirs),
+        row.theirs.as_ref()?.mode,
+    );
+
+    let seen = &result.times_better;
+    let factor = units::significant(seen.median_ratio.max(seen.median_ratio.recip()));
+    let direction = if seen.median_ratio < 1.0 { "worse" } else { "better" };
+    let pairs = units::counted(seen.pairs as u64, "pair");
+    let outcome = match (result.not_comparable, compared.why_undecided()) {
+        (Some(reason), _) => format!("not comparable, because {}", reason.words()),
+        _ if seen.pairs == 0 => "not comparable, because no pair of runs has it".to_string(),
+        (None, Some(why)) => format!("{factor} times {direction}, but undecided ({why})"),
+        _ if result.finding == Finding::Pass => {
+            format!("Ringlog is at most {} worse, in {pairs}", compared.threshold_words())
+        }
+        _ => format!("Ringlog is {factor} times {direction}, in {pairs}"),
+    };
+    // A name such as p99 keeps its spelling.
+    let is_percentile = result.label.parse::<Percentile>().is_ok();
+    Some(format!("{}: {outcome}.", if is_percentile { figures } else { capitalized(&figures) }))
+}
+
 /// Prints a finished row to standard output.
 pub fn print(row: &RowDocument) {
     println!("row     {}: {}", row.name, row.title);
-    if !row.setup.is_empty() {
-        println!("        {}", row.setup);
-    }
     if let Some(reason) = &row.not_measured {
         println!("        not measured: {reason}");
     }
     terminal::print(&results(row));
-    if !row.slots.is_empty() {
-        println!("        {}", time(row));
-    }
 }
 
-/// Formats each metric as a line with the factor and a line for each side, followed by the usage of the hosts.
+/// Formats the answer, the main metrics and the conditions of each side. The page has the other metrics.
 fn results(row: &RowDocument) -> String {
+    let mut shown = Vec::new();
+    for (index, result) in row.results.iter().enumerate() {
+        let is_main = index == 0 || (result.not_comparable.is_none() && shown.len() < METRICS_SHOWN);
+        if is_main || (result.not_comparable.is_none() && result.finding == Finding::Regression) {
+            shown.push(result);
+        }
+    }
+    if shown.is_empty() {
+        return String::new();
+    }
+
     let names = row.side_names();
-    let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0);
-    let mut lines = Vec::new();
-    for (result, compared) in row.results.iter().zip(row.compared()) {
-        let (seen, factor) = (&result.times_better, factor(result, ""));
-        lines.push(if result.not_comparable.is_some() || seen.pairs == 0 {
-            format!("{}: {factor}", result.label)
-        } else if seen.has_interval {
-            format!("{}: times better {factor} with 99 % confidence, {}", result.label, compared.words())
-        } else {
-            format!("{}: times better {factor}", result.label)
+    let mut cells = vec![["", names[0], names[1], "times better", "outcome"].map(str::to_string).to_vec()];
+    for result in &shown {
+        let [ours, theirs] = [result.ours, result.theirs].map(|value| {
+            value.map_or_else(|| "-".to_string(), |value| units::with_unit(value, &result.unit))
         });
-        for (name, (median, runs)) in names.iter().zip(result.sides()) {
-            let figure = with_range(median, runs, |value| units::with_unit(value, &result.unit));
-            lines.push(
-                runs.marks
-                    .iter()
-                    .fold(format!("  {name:width$}  {figure}"), |line, mark| line + " · " + mark),
-            );
-        }
+        let [factor, outcome] = match result.not_comparable {
+            Some(_) => ["-".to_string(), "not comparable".to_string()],
+            None => [factor(result, ""), result.finding.word().to_string()],
+        };
+        cells.push(vec![result.label.clone(), ours, theirs, factor, outcome]);
     }
-    for (name, side) in names.iter().zip([Side::Ours, Side::Theirs]) {
-        let Some(run) = row.median_run(side) else { continue };
-        lines.extend(run.conditions.limited_by.iter().map(|limit| format!("{name} limited by {limit}")));
-        if !run.conditions.hosts.is_empty() {
-            lines.push(format!("hosts in the median run of {name}"));
-            lines.extend(run.conditions.hosts.iter().map(|host| format!("  {}", host.sentence())));
-        }
-    }
+
+    let table = TableLayout { indent: 0, right_aligned: 1..3, width: None }.render(&cells);
+    let mut lines = Vec::from_iter(answer(row));
+    lines.extend(table.lines().map(str::to_string));
+    lines.extend([Side::Ours, Side::Theirs].into_iter().filter_map(|side| conditions(row, side)));
     lines.extend(clock_note(row.slots.iter()));
     lines.iter().map(|line| format!("        {line}\n")).collect()
 }
 
-/// Formats a breakdown of the time that a row took.
-fn time(row: &RowDocument) -> String {
-    let mut sum = SlotTime::default();
-    row.slots.iter().for_each(|slot| sum.add(&slot.time));
-    let shared = row.slots.iter().filter(|slot| !slot.folder.starts_with(&format!("{}/", row.name))).count();
-    let shared = if shared == 0 { String::new() } else { format!(", {shared} shared with another row") };
-    format!(
-        "time {:.0} s in {} runs{shared}: {:.0} measured, {:.0} warming up, {:.0} waiting for the disk, \
-         {:.0} starting brokers, {:.0} other",
-        sum.seconds(),
-        row.slots.len(),
-        sum.measured_s,
-        sum.warm_s,
-        sum.settle_s,
-        sum.start_s,
-        sum.other_s
-    )
+/// Lists each mark of a side once.
+fn conditions(row: &RowDocument, side: Side) -> Option<String> {
+    let index = usize::from(side == Side::Theirs);
+    let mut marks: Vec<&str> = Vec::new();
+    for mark in row.results.iter().flat_map(|result| &result.sides()[index].1.marks) {
+        if !marks.contains(&mark.as_str()) {
+            marks.push(mark);
+        }
+    }
+    (!marks.is_empty()).then(|| format!("{}: {}", row.side_names()[index], marks.join(" · ")))
 }
 
 /// Prints the results of a row's unpinned runs.
@@ -256,7 +279,7 @@ mod tests {
         let table = markdown(&document);
         assert!(table.contains(r"| a\|\<b\> |") && table.contains("- *saturated*: "), "{table}");
         for text in [table, results(&document.rows[0])] {
-            assert_eq!(text.matches("no factor: a run was saturated").count(), 1, "{text}");
+            assert_eq!(text.matches("a run was saturated").count(), 1, "{text}");
             assert!(text.contains("(1.92 to 2.02)") && text.contains("lasts up to 14 minutes"), "{text}");
         }
     }
@@ -321,16 +344,6 @@ mod tests {
         for text in [markdown(&document), results(&document.rows[2])] {
             assert_eq!(text.matches("(1.92 to 2.02) in 3 pairs").count(), 1, "{text}");
         }
-    }
-
-    #[test]
-    fn row_time_is_broken_down_by_phase() {
-        let mut row = report::versus::sample::document().rows[0].clone();
-        row.slots.truncate(2);
-        let folder = std::mem::replace(&mut row.slots[0].folder, "another/01-ours".to_string());
-        assert!(folder.starts_with(&row.name), "{folder}");
-        let said = time(&row);
-        assert!(said.contains("in 2 runs, 1 shared with another row: 60 measured"), "{said}");
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub struct OverlayEntry {
     /// The source's description.
     #[serde(flatten)]
     pub facts: SourceFacts,
-    /// The source's latency summary for each operation, shown as a table row below that operation's chart.
+    /// The source's latency summary for each operation. A percentile of several runs is their median.
     pub latency_us: BTreeMap<Operation, LatencySummary>,
     /// The result of the significance test against the baseline, if both sources have enough comparable runs.
     pub finding: Option<Finding>,
@@ -130,7 +130,9 @@ impl OverlayDocument {
         let mut entries: Vec<_> = sources.iter().zip(short_names(sources)).enumerate().map(entry).collect();
         for (operation, curves) in charts(sources) {
             for (index, distribution) in curves {
-                entries[index].latency_us.insert(operation, distribution.summary());
+                let summary =
+                    sources[index].summary_of_runs(operation).unwrap_or_else(|| distribution.summary());
+                entries[index].latency_us.insert(operation, summary);
             }
         }
         let runs: Vec<&Run> =
@@ -144,7 +146,7 @@ impl OverlayDocument {
         let caveats = super::runs::caveats(sets);
 
         Self {
-            schema_version: 1,
+            schema_version: 2,
             kind: "overlay",
             parameter: None,
             metrics: Vec::new(),

@@ -32,6 +32,8 @@ pub struct SavedValue {
     path: PathBuf,
     /// The name and version of the broker.
     pub broker: Option<String>,
+    /// The verdict against the first value.
+    pub verdict: Option<String>,
 }
 
 impl SavedValue {

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::runs::RunSet;
 use super::stats;
 use crate::assess::judgement::RunProblem;
+use crate::judge::is_usual;
 use crate::latency::figures::Percentiles;
 use crate::run::data::{CheckVerdict, LatencySet};
 use crate::{RunReport, identity};
@@ -96,6 +97,21 @@ impl LatencySummary {
         ("max", "max"),
     ];
 
+    /// Summarizes the histograms of repeated runs. Like a verdict, it takes the median of each percentile.
+    fn of_runs<'a>(runs: impl IntoIterator<Item = &'a Histogram<u64>>) -> Self {
+        let runs: Vec<Percentiles> = runs.into_iter().filter_map(|run| Percentiles::of(Some(run))).collect();
+        let median = |of: fn(&Percentiles) -> Option<f64>| stats::median(runs.iter().filter_map(of));
+        Self {
+            count: runs.iter().map(|run| run.count).reduce(u64::saturating_add),
+            p50: median(|run| run.p50),
+            p90: median(|run| run.p90),
+            p99: median(|run| run.p99),
+            p999: median(|run| run.p999),
+            p9999: median(|run| run.p9999),
+            max: runs.iter().map(|run| run.max).reduce(f64::max),
+        }
+    }
+
     /// The latencies in ascending order.
     pub fn values(&self) -> [Option<f64>; 6] {
         [self.p50, self.p90, self.p99, self.p999, self.p9999, self.max]
@@ -121,17 +137,7 @@ impl Distribution {
     pub fn summary(&self) -> LatencySummary {
         match self {
             Self::Quantiles { summary, .. } => *summary,
-            Self::Samples(histogram) => Percentiles::of(Some(histogram))
-                .map(|Percentiles { count, p50, p90, p99, p999, p9999, max, .. }| LatencySummary {
-                    count: Some(count),
-                    p50,
-                    p90,
-                    p99,
-                    p999,
-                    p9999,
-                    max: Some(max),
-                })
-                .unwrap_or_default(),
+            Self::Samples(histogram) => LatencySummary::of_runs([histogram]),
         }
     }
 }
@@ -147,7 +153,7 @@ pub struct SourceFacts {
     pub format: &'static str,
     /// A few words shown next to the name, such as `imported` or `partial`.
     pub caveat: Option<&'static str>,
-    /// Whether the broker is known to have been saturated in any run.
+    /// Whether the broker is known to have been saturated in most runs.
     pub saturated: bool,
     /// Number of merged Ringlog runs.
     pub runs: Option<usize>,
@@ -179,6 +185,14 @@ pub struct Source {
     pub runs: Option<RunSet>,
 }
 
+impl Source {
+    /// Returns the figures of `operation` if the source has runs: the medians of their percentiles.
+    pub(crate) fn summary_of_runs(&self, operation: Operation) -> Option<LatencySummary> {
+        let runs = self.runs.as_ref()?.runs.iter();
+        Some(LatencySummary::of_runs(runs.filter_map(|run| operation.samples(&run.latency))))
+    }
+}
+
 impl From<RunSet> for Source {
     fn from(set: RunSet) -> Self {
         let reports = || set.runs.iter().map(|run| &run.document);
@@ -190,7 +204,7 @@ impl From<RunSet> for Source {
             path,
             format: "ringlog",
             caveat: caveat(&reports().collect::<Vec<_>>()),
-            saturated: reports().any(|report| report.saturation().is_some()),
+            saturated: is_usual(&set.runs, |run| run.document.saturation().is_some()),
             runs: Some(set.runs.len()),
             broker: Some(first.broker.name.clone()),
             target: Some(identity::target(&first.broker)),
@@ -209,10 +223,15 @@ impl From<RunSet> for Source {
     }
 }
 
-/// The most serious reason to distrust any of these runs.
+/// The most serious reason to distrust the median of these runs. A failed data check counts even in a single run.
 pub fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
-    let problems = reports.iter().flat_map(|report| report.judgement().problems);
-    Some(match problems.map(|(problem, _)| problem).min()? {
+    let judgements: Vec<_> = reports.iter().map(|report| report.judgement()).collect();
+    let counts = |problem: &RunProblem| {
+        *problem == RunProblem::DataCheckFailed || is_usual(&judgements, |run| run.has(*problem))
+    };
+
+    let problems = judgements.iter().flat_map(|run| &run.problems).map(|(problem, _)| *problem);
+    Some(match problems.filter(counts).min()? {
         RunProblem::DataCheckFailed => "data check failed",
         RunProblem::Partial => "partial",
         RunProblem::Invalid | RunProblem::MissedRate | RunProblem::ExceededRate => "invalid",

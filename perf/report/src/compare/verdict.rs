@@ -17,7 +17,7 @@ use super::stats::PAIRS_MIN;
 use super::threshold::Thresholds;
 use crate::Run;
 use crate::assess::judgement::RunProblem;
-use crate::judge::{Figure, Finding, LimitVerdict, RunFacts};
+use crate::judge::{Figure, Finding, LimitVerdict, RunFacts, is_usual};
 use crate::latency::figures::Percentiles;
 use crate::upgrade;
 
@@ -133,7 +133,7 @@ pub struct SideDocument {
     pub runs: Vec<String>,
     /// Percentiles over the merged samples of all runs.
     pub merged: MergedLatencies,
-    /// Whether the broker was saturated in any run.
+    /// Whether the broker was saturated in most runs.
     pub saturated: bool,
 }
 
@@ -165,10 +165,7 @@ pub struct VerdictOptions {
 
 /// Compares two sides, pairing their runs in chronological order.
 pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDocument {
-    let mut pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
-    if excludes_partial_runs(a, b) {
-        pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
-    }
+    let pairs = pairs(a, b);
     let metrics = compare_metrics(&pairs, &choices);
 
     let failure = CandidateFailure::of(a, b, pairs.len());
@@ -195,6 +192,15 @@ pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDoc
         metrics,
         command_line: choices.command_line,
     }
+}
+
+/// Returns the pairs of runs that count for a verdict.
+pub fn pairs<'a>(a: &'a RunSet, b: &'a RunSet) -> Vec<(&'a Run, &'a Run)> {
+    let mut pairs: Vec<_> = a.runs.iter().zip(&b.runs).collect();
+    if excludes_partial_runs(a, b) {
+        pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
+    }
+    pairs
 }
 
 /// Returns whether to exclude partial runs, which must not affect a verdict. If there are too few pairs for a verdict
@@ -274,7 +280,7 @@ fn warnings(
         out.push("pairs with a partial run are excluded".to_string());
     }
 
-    for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
+    for row in metrics.iter().filter(|row| row.primary && row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;
         out.push(format!(
             "{}: {missing} of {pairs} pairs lack this metric or have too few samples",
@@ -296,7 +302,7 @@ fn side(side: &RunSet) -> SideDocument {
         broker: first.broker.name.clone(),
         tool_version: first.tool_version.clone(),
         runs: side.runs.iter().map(|run| run.document.run_id.clone()).collect(),
-        saturated: side.runs.iter().any(|run| run.document.saturation().is_some()),
+        saturated: is_usual(&side.runs, |run| run.document.saturation().is_some()),
         merged: MergedLatencies {
             response_us: Percentiles::of(latency.produce_response.as_ref()),
             service_us: Percentiles::of(latency.produce_service.as_ref()),

@@ -110,7 +110,7 @@ impl RunFacts {
 }
 
 /// Whether most of these runs or pairs have a condition. One odd run among several never makes it usual.
-pub(super) fn is_usual<T>(all: &[T], applies: impl Fn(&T) -> bool) -> bool {
+pub fn is_usual<T>(all: &[T], applies: impl Fn(&T) -> bool) -> bool {
     2 * all.iter().filter(|one| applies(one)).count() > all.len()
 }
 

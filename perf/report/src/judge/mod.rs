@@ -24,7 +24,7 @@ mod tests;
 mod unit;
 
 pub use comparison::{FigureComparison, compare_figures};
-pub use facts::{LoadShape, Noise, Reason, RunFacts, deciding_metrics};
+pub use facts::{LoadShape, Noise, Reason, RunFacts, deciding_metrics, is_usual};
 pub(crate) use figure::LATE_REACH;
 pub use figure::{Distribution, Figure, FigureKind, Measurement};
 pub use limit::{Limit, LimitVerdict};

@@ -20,6 +20,7 @@ use report::compare::overlay::{OverlayDocument, source_id};
 use report::compare::runs::{self, RunSet};
 use report::compare::source::Source;
 use report::run::document::RunReport;
+use report::run::limit::LimitingPart;
 use report::{Run, folder};
 use text::exit::{self, RunFailed, UsageError};
 use text::quantity::DurationArg;
@@ -293,7 +294,9 @@ pub(crate) fn print_limit(set: &RunSet) {
     let limits: Vec<_> = set.runs.iter().map(|run| run.document.limited_by()).collect();
     let usual =
         limits.iter().max_by_key(|limit| limits.iter().filter(|other| other.part == limit.part).count());
-    if let Some((label, limit)) = set.label.as_ref().zip(usual) {
+    if let Some((label, limit)) = set.label.as_ref().zip(usual)
+        && limit.part != LimitingPart::Nothing
+    {
         terminal::print(&format!("{label}: {limit}\n"));
     }
 }

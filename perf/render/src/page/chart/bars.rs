@@ -7,8 +7,8 @@ use report::compare::stats::BetterDirection;
 use super::axis::Scale;
 use super::frame::{self, WIDTH};
 use super::overlay_chart::{classes, elided};
+use crate::compare::series::{MetricSeries, VariantValue};
 use crate::page::common::html::place;
-use crate::page::compare::series::{MetricSeries, VariantValue};
 
 /// The edges of the plot area, which leave space for the names and the values.
 const LEFT: f64 = 340.0;

@@ -25,13 +25,16 @@ const fn latency(column: &'static str, title: Option<&'static str>, read: ReadVa
     IntervalMetric { column, title, is_latency: true, read }
 }
 
+pub(crate) const SLOWEST_RESPONSE: IntervalMetric =
+    latency("response_max_us", Some("produce response max"), |i| Some(i.produce.response_us?.max));
+
 pub(crate) const METRICS: [IntervalMetric; 10] = [
     rate("acknowledged_records_per_s", None, |i| Some(i.records_in as f64)),
     rate("acknowledged_mb_per_s", Some("acknowledged MB/s"), |i| Some(i.bytes_in as f64 / 1e6)),
     rate("read_mb_per_s", Some("read MB/s"), |i| Some(i.bytes_out as f64 / 1e6)),
     latency("response_p50_us", None, |i| i.produce.response_us?.p50),
     latency("response_p99_us", Some("produce response p99"), |i| i.produce.response_us?.p99),
-    latency("response_max_us", Some("produce response max"), |i| Some(i.produce.response_us?.max)),
+    SLOWEST_RESPONSE,
     latency("end_to_end_p50_us", None, |i| i.end_to_end_us?.p50),
     latency("end_to_end_p99_us", Some("end to end p99"), |i| i.end_to_end_us?.p99),
     latency("end_to_end_max_us", None, |i| Some(i.end_to_end_us?.max)),

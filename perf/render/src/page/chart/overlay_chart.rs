@@ -8,6 +8,7 @@ use report::latency::quantile::value_ns;
 use super::curve::{self, PercentileAxes, Series};
 use super::distribution::{CAPTION, DistributionAxes};
 use super::frame::{self, RIGHT};
+pub(crate) use crate::compare::headline::elided;
 use crate::page::common::html::place;
 use crate::page::common::table::{TableCell, cell};
 
@@ -46,20 +47,6 @@ pub(crate) fn key(index: usize, name: &str) -> Markup {
 /// Draws a sample of the line style of the enclosing source.
 pub(crate) fn swatch() -> Markup {
     html! { svg.swatch aria-hidden="true" { path.line.own d="M1 5H27" {} } }
-}
-
-/// Drops the middle of a long name, because names of runs often differ only at the end.
-pub(crate) fn elided(name: &str, max: usize) -> String {
-    let characters: Vec<char> = name.chars().collect();
-    if characters.len() <= max {
-        return name.to_string();
-    }
-    let head = max / 3;
-    characters[..head]
-        .iter()
-        .chain(&['…'])
-        .chain(&characters[characters.len() - (max - head - 1)..])
-        .collect()
 }
 
 /// Shortens a name that exceeds `max` to the words that set it apart from the other long names.
@@ -202,6 +189,7 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
                 if runs.len() > 1 {
                     curve::draw_runs("own", &runs, runs_drawn(curves), axes)
                 } else {
+                    let histogram = runs.first().copied().unwrap_or(histogram);
                     curve::draw(&Series { class: "own", name: &source_id(index), histogram }, axes, detailed)
                 }
             }

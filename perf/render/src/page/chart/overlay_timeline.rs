@@ -10,7 +10,7 @@ use text::units;
 
 use super::axis::{Scale, linear_ticks, log_range, log_ticks};
 use super::frame::{self, Band, LEFT, RIGHT};
-use super::interval_values::{self, IntervalMetric, METRICS, span};
+use super::interval_values::{self, IntervalMetric, METRICS, SLOWEST_RESPONSE, span};
 use super::overlay_chart::{classes, elided, legend, name_cell, short_label};
 use crate::page::common::html::{concat, place};
 use crate::page::common::table::{cell, clipped, code, number, table, titled};
@@ -63,9 +63,21 @@ fn commands(report: &RunReport) -> &[FaultCommand] {
     report.faults.as_ref().map_or(&[][..], |faults| &faults.commands)
 }
 
-fn timelines(sources: &[Source], names: &[&str]) -> Markup {
-    let limit = (SOURCES_MAX / sources.len().max(1)).max(1);
-    let drawn = runs(sources, limit);
+/// Draws the slowest response of each interval, in which a fault's pause and the recovery from it show.
+pub(crate) fn pauses(sources: &[Source]) -> Option<Markup> {
+    let chart = chart(&SLOWEST_RESPONSE, &run_lines(sources), &short_names(sources))?;
+    Some(
+        html! { section.overlay { (chart) (legend(sources, 0..sources.len())) p.sub { "Each line is one run." } } },
+    )
+}
+
+/// The number of runs that are drawn for each source.
+fn runs_drawn(sources: &[Source]) -> usize {
+    (SOURCES_MAX / sources.len().max(1)).max(1)
+}
+
+fn run_lines(sources: &[Source]) -> Vec<RunLine<'_>> {
+    let drawn = runs(sources, runs_drawn(sources));
     let points_max = (POINTS_MAX / drawn.len().max(1)).max(1);
     let mut lines = Vec::new();
     for (source, id, report) in drawn {
@@ -77,7 +89,12 @@ fn timelines(sources: &[Source], names: &[&str]) -> Markup {
             faults: commands(report),
         });
     }
+    lines
+}
 
+fn timelines(sources: &[Source], names: &[&str]) -> Markup {
+    let limit = runs_drawn(sources);
+    let lines = run_lines(sources);
     let charts = concat(METRICS.iter().filter_map(|metric| chart(metric, &lines, names)));
     if charts.0.is_empty() {
         return charts;

@@ -14,7 +14,7 @@ use text::{calendar, units};
 use super::budget::{ByteBudget, RATE_PAGE_BYTES_MAX};
 use super::layout::{ComparisonPage, common_load, distinct, each_once, paragraph};
 use super::rate_table::{self, RateRow, latency_figure};
-use super::{rate_histograms, variants};
+use super::{rate_histograms, variant_table};
 use crate::page::chart::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use crate::page::chart::overlay_chart::{classes, elided, key, name_cell};
 use crate::page::common::html::{address, concat, figure};
@@ -237,7 +237,7 @@ fn result(series: &[RateSeries<'_>]) -> String {
 
 fn summary(series: &[RateSeries<'_>], main: Percentile) -> Markup {
     let rows = series.iter().enumerate().map(|(index, one)| {
-        let limit = variants::limit_cell(one.deciding.iter(), series.len());
+        let limit = variant_table::limit_cell(one.deciding.iter(), series.len());
         let figures =
             one.shown.map(|at| figures(&format!("{}points.{at}", one.key), &one.sweep.points[at], main));
 
@@ -248,7 +248,7 @@ fn summary(series: &[RateSeries<'_>], main: Percentile) -> Markup {
 
     let [produce, end_to_end] = PointLatency::ALL.map(|latency| format!("{} {main}", latency.word()));
     table::table(
-        &["", "limited by"],
+        &["", "bottleneck"],
         &["sustainable records/s", "at records/s", &produce, &end_to_end, "broker CPU"],
         rows,
     )

@@ -10,7 +10,8 @@ use report::judge::Finding;
 use text::units;
 
 use super::layout::ComparisonPage;
-use super::variants;
+use super::{sweep_chart, variants};
+use crate::compare::headline;
 use crate::page::chart::overlay_chart::{classes, key};
 use crate::page::common::html::{concat, figure, join};
 use crate::page::common::shell::Banner;
@@ -24,33 +25,34 @@ pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path, banner:
 /// Renders the page of a sweep. Each set's label is its value of `parameter`. Links are relative to the directory
 /// `here`.
 pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path, banner: &Banner) -> String {
-    sweep_by(&[], parameter, sets, here, banner)
+    sweep_by(&[], parameter, sets, &[], here, banner)
 }
 
-/// Like [`sweep`], but leads with the first of `metrics`.
+/// Like [`sweep`], but leads with the first of `metrics`, and shows the `verdicts` of the sets against the first.
 pub fn sweep_by(
     metrics: &[String],
     parameter: &str,
     sets: &[RunSet],
+    verdicts: &[Option<String>],
     here: &Path,
     banner: &Banner,
 ) -> String {
-    let mut sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
-    for source in &mut sources {
-        source.facts.name = format!("{parameter}={}", source.facts.name);
-    }
+    let sources = headline::named_by(parameter, sets.iter().cloned().map(Source::from).collect());
     let command = sets.first().map(|set| set.runs[0].document.command_line.clone()).unwrap_or_default();
     // The setups of a sweep differ on purpose.
-    let document = OverlayDocument {
+    let mut document = OverlayDocument {
         warnings: Vec::new(),
         metrics: metrics.to_vec(),
         ..OverlayDocument::new(&sources, command)
     };
+    for (entry, verdict) in document.sources.iter_mut().zip(verdicts) {
+        entry.verdict.clone_from(verdict);
+    }
 
     let mut page = parts(&document, &sources, here);
     page.title = format!("Throughput and latency by {parameter}");
     let places: Vec<_> = sets.iter().map(|set| ("", set.label.as_deref().unwrap_or_default())).collect();
-    variants::plot_sweep(&mut page, (parameter, metrics), &sources, &places);
+    sweep_chart::plot_sweep(&mut page, (parameter, metrics), &sources, &places);
 
     let violating =
         sets.iter().zip(&places).filter(|(set, _)| set.slos_verdict() == report::judge::LimitVerdict::Unmet);

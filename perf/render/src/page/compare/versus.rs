@@ -9,6 +9,7 @@ use report::compare::metric_comparison::RatioKind;
 use report::compare::overlay::charts;
 use report::compare::runs::{self, RunSet};
 use report::compare::source::Source;
+use report::judge::Finding;
 use report::run;
 use report::versus::document::{HostDocument, RowDocument, Side, SideDocument, VersusReport};
 use report::versus::marks;
@@ -17,8 +18,10 @@ use text::{calendar, units};
 use super::budget::ByteBudget;
 use super::layout::{command, distinct, each_once, paragraph};
 use super::ratios::{self, Line, TableHeadings};
-use super::variants;
 use super::versus_row::{self, LINES_SHOWN_MAX};
+use super::{sweep_chart, variants};
+use crate::compare::headline::DRAIN_RATE;
+use crate::compare::versus::answer;
 use crate::page::PAGE_BYTES_MAX;
 use crate::page::chart::overlay_chart;
 use crate::page::common::html::{concat, join};
@@ -30,18 +33,17 @@ use crate::page::run::facts::{self, shortened};
 /// Maximum number of rows on the page.
 const ROWS_SHOWN_MAX: usize = 60;
 
-const METHOD: [(&str, &str); 5] = [
+/// More rows than this are counted in the first sentence, instead of being stated one by one.
+const ANSWERS_MAX: usize = 3;
+
+const METHOD: [(&str, &str); 4] = [
     (
         "Interleaving",
         "The brokers take turns in the order A B B A, with the same load generator. Brokers that the comparison starts use the same CPUs and disks, and only one system runs at a time.",
     ),
     (
         "Times better",
-        "×2 means that Ringlog has twice the throughput or half the latency. Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval, or the range of fewer than five pairs.",
-    ),
-    (
-        "At least",
-        "Noise and a saturated load generator can only make a broker look worse. This factor holds even if they affected only the losing side.",
+        "×2 means that Ringlog has twice the throughput or half the latency. Each pair of runs gives one ratio. The table shows the median and its confidence interval, or the range of fewer than five pairs.",
     ),
     ("Durability", "Results without flushing measure writes to memory."),
     (
@@ -78,13 +80,18 @@ pub(crate) fn page(document: &VersusReport, dir: &Path, banner: &Banner) -> Stri
     let (ratio_chart, ratio_table) = overview(rows);
     if let Some(parameter) = parameter {
         let places: Vec<_> = found.iter().map(|variant| (variant.system.as_str(), variant.value)).collect();
-        variants::plot_sweep(&mut page, (parameter, &metrics), &sources, &places);
+        sweep_chart::plot_sweep(&mut page, (parameter, &metrics), &sources, &places);
     } else if several_loads && !ratio_chart.0.is_empty() {
         // Only ratios can be compared across unrelated loads.
         page.chart = ratio_chart;
-        page.result = factor_range(rows);
-    } else if !several_loads {
-        page.result.extend(rows.iter().filter_map(factor_sentence));
+    }
+    if parameter.is_none() {
+        let answers: Vec<String> = rows.iter().filter_map(answer).collect();
+        if several_loads || answers.len() > ANSWERS_MAX {
+            page.result = tally(rows);
+        } else if !answers.is_empty() {
+            page.result = answers.join(" ");
+        }
     }
     let slots = rows.iter().flat_map(|row| &row.slots);
     let approximated = distinct(slots.flat_map(|slot| slot.conditions.workload_approximations.clone()));
@@ -115,31 +122,12 @@ fn headline_metric(rows: &[RowDocument]) -> Option<String> {
     let figures = distinct(rows.iter().filter_map(|row| Some(row.results.first()?.figure.as_str())));
     let name = match figures[..] {
         ["read"] => "throughput_read",
-        ["drain"] => variants::DRAIN_RATE,
+        ["drain"] => DRAIN_RATE,
         ["end-to-end"] => "end_to_end_p99",
         [figure] => figure,
         _ => return None,
     };
     metric::lookup(name).map(|(name, _)| name)
-}
-
-/// States the factor of a row's main metric, after a space.
-fn factor_sentence(row: &RowDocument) -> Option<String> {
-    let (result, compared) = (row.results.first()?, row.compared().into_iter().next()?);
-    let (label, seen) = (&result.label, &result.times_better);
-    let pairs =
-        if seen.pairs == 1 { "1 pair".to_string() } else { format!("the median of {} pairs", seen.pairs) };
-
-    let words = match result.not_comparable {
-        Some(reason) => format!("{label} is not comparable, because {}", reason.words()),
-        _ if seen.pairs == 0 => return None,
-        None => {
-            let factor = units::significant(seen.median_ratio.max(seen.median_ratio.recip()));
-            let direction = if seen.median_ratio < 1.0 { "worse" } else { "better" };
-            format!("Ringlog's {label} is {factor} times {direction} in {pairs}: {}", compared.words())
-        }
-    };
-    Some(format!(" Against {}, {words}.", system(row, Side::Theirs, row.theirs.as_ref()?)))
 }
 
 fn sides(row: &RowDocument) -> impl Iterator<Item = (Side, &SideDocument)> {
@@ -193,18 +181,24 @@ fn read_variants<'a>(
     (found, sources)
 }
 
-fn factor_range(rows: &[RowDocument]) -> String {
-    let main = rows.iter().filter_map(|row| row.results.first());
-    let quoted = main.filter(|result| result.not_comparable.is_none() && result.times_better.pairs > 0);
-    let factors: Vec<f64> = quoted.map(|result| result.times_better.median_ratio).collect();
-    let ends =
-        [factors.iter().copied().fold(f64::MAX, f64::min), factors.iter().copied().fold(0.0, f64::max)];
-    let range = distinct(ends.map(|factor| RatioKind::TimesBetter.words(factor))).join(" to ");
-    format!(
-        "{} of {} scenarios give a factor: {range}, where more than 1 favours Ringlog.",
-        factors.len(),
-        rows.len()
-    )
+/// Counts the scenarios by the outcome of their main metric.
+fn tally(rows: &[RowDocument]) -> String {
+    let outcome = |row: &RowDocument| match row.results.first() {
+        None => "not measured",
+        Some(result) if result.not_comparable.is_some() => "not comparable",
+        Some(result) => match result.finding {
+            Finding::Improvement => "better",
+            Finding::Pass => "within the threshold",
+            Finding::Undecided => "undecided",
+            Finding::Regression | Finding::SloViolated => "worse",
+        },
+    };
+
+    let outcomes: Vec<&str> = rows.iter().map(outcome).collect();
+    let counted = distinct(outcomes.iter().copied())
+        .into_iter()
+        .map(|word| format!("{word} in {}", outcomes.iter().filter(|other| **other == word).count()));
+    format!("Of {} scenarios, Ringlog is {}.", rows.len(), counted.collect::<Vec<_>>().join(", "))
 }
 
 /// Each mark once, with its meaning and the systems that have it, and the notes on the setup.

@@ -1,4 +1,4 @@
-//! One metric of every variant of a comparison page.
+//! One metric of every variant of a comparison.
 
 use report::compare::metric;
 use report::compare::source::{Distribution, LatencySummary, Operation, Source};
@@ -7,11 +7,21 @@ use report::latency::percentile::Percentile;
 use report::{Run, RunReport};
 use text::units;
 
+use crate::answer::capitalized;
+
 /// A variant's value, and the range of its runs if it has several.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VariantValue {
     pub(crate) value: f64,
     pub(crate) range: Option<(f64, f64)>,
+}
+
+impl VariantValue {
+    fn of_runs(mut values: Vec<f64>) -> Option<VariantValue> {
+        values.sort_by(f64::total_cmp);
+        let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
+        Some(VariantValue { value: stats::median(values)?, range })
+    }
 }
 
 /// One metric of every variant.
@@ -23,6 +33,8 @@ pub(crate) struct MetricSeries {
     pub(crate) better: BetterDirection,
     /// Set if the metric is a percentile of a histogram.
     pub(crate) latency: Option<(Operation, Percentile)>,
+    /// Whether the metric describes the effect of a fault.
+    pub(crate) is_of_fault: bool,
     /// One element for each source.
     pub(crate) values: Vec<Option<VariantValue>>,
 }
@@ -45,6 +57,9 @@ impl MetricSeries {
                     unit: spec.unit,
                     better: spec.better,
                     latency: None,
+                    is_of_fault: ["faults.", "failover."]
+                        .iter()
+                        .any(|section| spec.path.starts_with(section)),
                     values,
                 }
             }
@@ -52,13 +67,18 @@ impl MetricSeries {
         series.values.iter().any(Option::is_some).then_some(series)
     }
 
-    /// A percentile of all samples of each source.
+    /// A percentile of each source: the median of its runs, as in a verdict, or that of an imported file.
     pub(crate) fn percentile(
         sources: &[Source],
         operation: Operation,
         percentile: Percentile,
     ) -> MetricSeries {
         let of_source = |source: &Source| {
+            if source.runs.is_some() {
+                let of_runs = runs(source).filter_map(|run| percentile.us(operation.samples(&run.latency)?));
+                return VariantValue::of_runs(of_runs.collect());
+            }
+
             let value = match source.latency.get(&operation).or(source.latency.get(&Operation::Unknown))? {
                 Distribution::Samples(histogram) => percentile.us(histogram)?,
                 Distribution::Quantiles { summary, .. } => {
@@ -67,9 +87,7 @@ impl MetricSeries {
                     summary.values()[column]?
                 }
             };
-
-            let of_runs = runs(source).filter_map(|run| percentile.us(operation.samples(&run.latency)?));
-            Some(VariantValue { value, range: range(of_runs.collect()) })
+            Some(VariantValue { value, range: None })
         };
 
         MetricSeries {
@@ -77,8 +95,15 @@ impl MetricSeries {
             unit: "us".to_string(),
             better: BetterDirection::Lower,
             latency: Some((operation, percentile)),
+            is_of_fault: false,
             values: sources.iter().map(of_source).collect(),
         }
+    }
+
+    /// The percentile in a column of [`LatencySummary`].
+    pub(crate) fn column(sources: &[Source], operation: Operation, column: usize) -> MetricSeries {
+        let percentile = LatencySummary::COLUMNS[column].0.parse().expect("the column is a percentile");
+        MetricSeries::percentile(sources, operation, percentile)
     }
 
     /// The produce throughput, or the consume throughput of a load that only reads.
@@ -93,6 +118,7 @@ impl MetricSeries {
             unit: "MB/s".to_string(),
             better: BetterDirection::Higher,
             latency: None,
+            is_of_fault: false,
             values: medians(sources, moved),
         }
     }
@@ -131,19 +157,11 @@ fn title(name: &str, label: &str) -> String {
         "throughput" => "Throughput".to_string(),
         "throughput_read" => "Consumed throughput".to_string(),
         "catch_up" => "Drain rate".to_string(),
-        _ => label[..1].to_uppercase() + &label[1..],
+        "pause" => "The longest pause".to_string(),
+        _ => capitalized(&label.replace('_', " ")),
     }
 }
 
 fn medians(sources: &[Source], value: impl Fn(&RunReport) -> Option<f64>) -> Vec<Option<VariantValue>> {
-    let of_source = |source: &Source| {
-        let values: Vec<f64> = reports(source).filter_map(&value).collect();
-        Some(VariantValue { value: stats::median(values.iter().copied())?, range: range(values) })
-    };
-    sources.iter().map(of_source).collect()
-}
-
-fn range(mut values: Vec<f64>) -> Option<(f64, f64)> {
-    values.sort_by(f64::total_cmp);
-    if let [low, .., high] = values[..] { Some((low, high)) } else { None }
+    sources.iter().map(|source| VariantValue::of_runs(reports(source).filter_map(&value).collect())).collect()
 }
