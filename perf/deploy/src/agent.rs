@@ -95,6 +95,14 @@ impl Agent {
                 })?;
             }
             AgentRequest::Start(launch) => self.broker = Some(SupervisedBroker::new(*launch, None)?),
+            AgentRequest::Control(action) => {
+                self.running_broker()?.control(action)?;
+                self.send(response(()));
+            }
+            AgentRequest::HasExited => {
+                let has_exited = self.running_broker()?.exit_status().is_some();
+                self.send(response(has_exited));
+            }
             AgentRequest::Stop => {
                 self.forward_log();
                 self.broker = None;
@@ -103,6 +111,10 @@ impl Agent {
             }
         }
         Ok(())
+    }
+
+    fn running_broker(&mut self) -> anyhow::Result<&mut SupervisedBroker> {
+        self.broker.as_mut().context("the agent has no broker")
     }
 
     /// Runs a slow request on another thread, so that the agent still notices a lost coordinator.

@@ -40,6 +40,9 @@ pub struct BrokerDefinition {
     /// Programs that must be in `PATH` where the broker runs.
     #[serde(default)]
     pub needs: Vec<String>,
+    /// The broker settings that decide how long a failover takes. A failure test reports their values.
+    #[serde(default)]
+    pub failover_settings: Vec<String>,
     /// How to download the broker.
     pub fetch: Option<DownloadSpec>,
     /// Absent for a broker that can be used only as an existing cluster.

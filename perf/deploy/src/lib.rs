@@ -28,7 +28,8 @@
 //!
 //! Invariants:
 //! - An agent kills its broker and deletes the data on a signal, and when its connection closes or falls silent.
-//! - A broker ends with the process that supervises it, even after SIGKILL. The next deployment then deletes the data.
+//! - A broker ends with the process that supervises it, even after SIGKILL or while it is frozen. The next
+//!   deployment then deletes the data.
 //! - An agent stops its broker when the disk is nearly full.
 
 #[cfg(not(test))]
@@ -75,4 +76,5 @@ pub use deployment::Deployment;
 pub use discovery::discover;
 pub use launch::{ClusterSpec, setting_name};
 pub use package::BrokerPackage;
+pub use protocol::ProcessAction;
 pub use running::RunningCluster;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
@@ -11,7 +12,7 @@ use crate::cluster::BrokerHost;
 use crate::connection::AgentConnection;
 use crate::launch::BrokerPlacement;
 use crate::process::last_output_line;
-use crate::protocol::{AgentRequest, BrokerLaunch, StartedBroker};
+use crate::protocol::{AgentRequest, BrokerLaunch, ProcessAction, StartedBroker};
 use crate::ssh::MonitoredHost;
 use crate::supervisor::SupervisedBroker;
 
@@ -75,6 +76,21 @@ impl ClusterMember {
             Supervisor::Agent(agent) => agent.check(),
         };
         checked.map_err(|error| self.add_log(error))
+    }
+
+    /// Applies `action` to the broker's process, without waiting for its effect.
+    pub(crate) fn control(&self, action: ProcessAction, stop: &AtomicBool) -> anyhow::Result<()> {
+        match &self.supervisor {
+            Supervisor::Local(broker) => lock(broker).control(action),
+            Supervisor::Agent(agent) => agent.call(AgentRequest::Control(action), stop),
+        }
+    }
+
+    pub(crate) fn has_exited(&self, stop: &AtomicBool) -> anyhow::Result<bool> {
+        match &self.supervisor {
+            Supervisor::Local(broker) => Ok(lock(broker).exit_status().is_some()),
+            Supervisor::Agent(agent) => agent.call(AgentRequest::HasExited, stop),
+        }
     }
 
     /// Returns the broker if it runs on this machine.

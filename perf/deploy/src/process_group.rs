@@ -1,4 +1,4 @@
-//! A process group that cannot outlive this process.
+//! Helper processes that keep a broker from outliving this process.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -11,6 +11,8 @@ use rustix::process::{Pid, Signal, kill_process_group};
 ///
 /// Hardened hosts export `TMOUT`, which limits `read` where `/bin/sh` is bash.
 const LEADER_SCRIPT: &str = "unset TMOUT; trap '' HUP INT TERM; read -r line; kill -s KILL 0";
+
+const RESUME_SCRIPT: &str = "unset TMOUT; trap '' HUP INT TERM; read -r line; kill -s CONT \"$0\"";
 
 /// The members are killed on drop, or when this process dies.
 #[derive(Debug)]
@@ -40,6 +42,29 @@ impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         let _ = self.leader.wait();
+    }
+}
+
+/// Resumes a frozen process on drop, or when this process dies. A frozen broker could not otherwise notice that its
+/// standard input has closed.
+#[derive(Debug)]
+pub(super) struct ResumeGuard {
+    shell: Child,
+}
+
+impl ResumeGuard {
+    pub(super) fn new(frozen: &Child) -> io::Result<ResumeGuard> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", RESUME_SCRIPT, &frozen.id().to_string()]);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(ResumeGuard { shell: shell.process_group(0).spawn()? })
+    }
+}
+
+impl Drop for ResumeGuard {
+    fn drop(&mut self) {
+        // Waiting closes the pipe.
+        let _ = self.shell.wait();
     }
 }
 

@@ -33,8 +33,27 @@ pub(super) enum AgentRequest {
     AwaitIdleDisk { dirty_max: u64, max: Duration },
     /// Returns [`StartedBroker`] once the broker's process exists.
     Start(Box<BrokerLaunch>),
+    /// Applies an action to the broker's process. Returns `()`.
+    Control(ProcessAction),
+    /// Returns whether the broker's process has exited.
+    HasExited,
     /// Kills the broker and deletes its data. The agent confirms with [`AgentMessage::Stopped`].
     Stop,
+}
+
+/// What a failure test does to a broker's process. The broker keeps its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProcessAction {
+    /// Sends SIGKILL.
+    Kill,
+    /// Sends SIGTERM, which starts a graceful shutdown.
+    Terminate,
+    /// Sends SIGSTOP.
+    Freeze,
+    /// Sends SIGCONT.
+    Resume,
+    /// Starts the broker again after it has exited.
+    Start,
 }
 
 /// A message from an agent.

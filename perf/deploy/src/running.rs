@@ -16,6 +16,7 @@ use text::terminal;
 use wire::describe_configs::{self, ConfigType, RESOURCE_BROKER};
 
 use crate::admin_override::{AdminOverride, RemoteArgs};
+use crate::affinity;
 use crate::certificate::Certificate;
 use crate::cluster::Cluster;
 use crate::connection::{AgentConnection, POLL};
@@ -25,11 +26,15 @@ use crate::launch::{self, ADMIN_PORT, BrokerPlacement, CLIENT_PORT, ClusterSpec,
 use crate::local_data::LocalData;
 use crate::member::ClusterMember;
 use crate::process::poll_until;
+use crate::protocol::ProcessAction;
 use crate::ssh::PENDING_LOGINS_MAX;
 
 /// How long a broker may take to stop before it is killed. As in the packaged service, this covers the part of
 /// the journal backlog that a stop copies by default, on a slow disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How often a broker is checked while a failure test waits for it to exit or start.
+const CONTROL_POLL: Duration = Duration::from_millis(50);
 
 /// The brokers are killed and their data is deleted on drop.
 #[derive(Debug)]
@@ -44,9 +49,12 @@ pub struct RunningCluster {
     pub command: Vec<String>,
     /// The definition's description, followed by the first broker's tuning.
     pub about: String,
+    /// The values of the definition's `failover-settings`, as `NAME=VALUE`.
+    pub failover_settings: Vec<String>,
     /// Whether the admin endpoints listen on the ports that the definition gives them.
     has_admin_ports: bool,
     is_attached: bool,
+    is_unpinned: bool,
     certificate: Option<Arc<Certificate>>,
     // Declared before `_data`, so that the brokers are gone when their directories are deleted.
     members: Vec<ClusterMember>,
@@ -80,8 +88,10 @@ impl RunningCluster {
             ready: Duration::ZERO,
             command: launches[0].command.iter().map(|word| word.replace("{heap}", &heap)).collect(),
             about,
+            failover_settings: Vec::new(),
             has_admin_ports: definition.start.admin && spec.setting(ADMIN_LISTEN).is_none(),
             is_attached: definition.is_attached,
+            is_unpinned: false,
             certificate: spec.certificate.clone(),
             members: Vec::new(),
             _data: data,
@@ -98,9 +108,13 @@ impl RunningCluster {
         cluster.ready = cluster.await_metadata(definition.start.ready_within.0, stop)?;
 
         // Not an error, because a plug-in may read such a setting.
-        for name in unknown_settings(&cluster.addresses[0], &spec.settings).unwrap_or_default() {
+        for name in unknown_settings(&cluster.addresses[0], &spec.settings) {
             eprintln!("note    {} does not know the setting {name}; check its spelling", definition.title);
         }
+
+        let names = definition.failover_settings.iter().map(String::as_str).collect();
+        let value = |config: describe_configs::Config<'_>| Some(format!("{}={}", config.name, config.value?));
+        cluster.failover_settings = describe_settings(&cluster.addresses[0], names, value);
         Ok(cluster)
     }
 
@@ -224,13 +238,40 @@ impl RunningCluster {
         self.members.iter().filter_map(|member| member.host()?.local_pid()).collect()
     }
 
-    /// Kills the local broker with the given ID, to simulate a crash.
+    /// Lets the local brokers use every CPU, also after a restart.
+    pub fn unpin(&mut self) {
+        self.is_unpinned = true;
+        self.local_pids().into_iter().for_each(affinity::unpin);
+    }
+
+    /// Applies `action` to broker `id`. Waits until a killed or stopped broker has exited, or a started one responds.
     ///
     /// # Errors
-    /// If there is no such broker.
-    pub fn kill(&self, id: i32) -> anyhow::Result<()> {
-        let broker = self.member(id).and_then(ClusterMember::local);
-        broker.with_context(|| format!("broker {id} was not started on this machine"))?.kill();
+    /// If the broker or its host has failed, the action takes too long, or `stop` is set.
+    pub fn control(&self, id: i32, action: ProcessAction, stop: &AtomicBool) -> anyhow::Result<()> {
+        let member = self.member(id).with_context(|| format!("there is no broker {id}"))?;
+        member.control(action, stop)?;
+
+        let is_done = || match action {
+            ProcessAction::Kill | ProcessAction::Terminate => member.has_exited(stop),
+            ProcessAction::Freeze | ProcessAction::Resume => Ok(true),
+            ProcessAction::Start => {
+                member.check()?;
+                Ok(listed_brokers(&member.placement.endpoint(CLIENT_PORT)).is_some())
+            }
+        };
+        let done = poll_until(STOP_TIMEOUT, CONTROL_POLL, || {
+            check_interrupt(stop)?;
+            anyhow::Ok(is_done()?.then_some(()))
+        })?;
+        done.ok_or_else(|| member.add_log(anyhow!("broker {id} took more than {STOP_TIMEOUT:?}")))?;
+
+        if action == ProcessAction::Start
+            && self.is_unpinned
+            && let Some(pid) = member.local().and_then(|broker| broker.pid())
+        {
+            affinity::unpin(pid);
+        }
         Ok(())
     }
 
@@ -267,11 +308,22 @@ fn as_lost_cluster(error: anyhow::Error) -> anyhow::Error {
 
 /// Returns the names among `settings` that broker 1 does not define. Kafka starts with a misspelt setting, and
 /// describes it as a sensitive one without a type.
-fn unknown_settings(address: &str, settings: &[String]) -> Option<Vec<String>> {
-    let names: Vec<_> =
-        settings.iter().filter_map(|setting| Some(setting.split_once('=')?.0.trim())).collect();
+fn unknown_settings(address: &str, settings: &[String]) -> Vec<String> {
+    let names = settings.iter().filter_map(|setting| Some(setting.split_once('=')?.0.trim())).collect();
+    describe_settings(address, names, |config| {
+        let is_unknown = config.is_sensitive && config.config_type == ConfigType::Unknown as i8;
+        is_unknown.then(|| config.name.into_owned())
+    })
+}
+
+/// Applies `select` to each of the settings `names` of broker 1. Returns nothing if the broker does not describe them.
+fn describe_settings<T>(
+    address: &str,
+    names: Vec<&str>,
+    select: impl FnMut(describe_configs::Config<'_>) -> Option<T>,
+) -> Vec<T> {
     if names.is_empty() {
-        return None;
+        return Vec::new();
     }
     let resource = describe_configs::Resource {
         resource_type: RESOURCE_BROKER,
@@ -279,12 +331,10 @@ fn unknown_settings(address: &str, settings: &[String]) -> Option<Vec<String>> {
         configuration_keys: Some(names),
     };
     let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
-    let mut client = Client::connect(address, &ConnectionConfig::default()).ok()?;
-    let response: describe_configs::Response<'_> = client.call(&request).ok()?;
-    let configs = response.results.into_iter().flat_map(|result| result.configs);
-    let unknown =
-        configs.filter(|config| config.is_sensitive && config.config_type == ConfigType::Unknown as i8);
-    Some(unknown.map(|config| config.name.into_owned()).collect())
+
+    let Ok(mut client) = Client::connect(address, &ConnectionConfig::default()) else { return Vec::new() };
+    let Ok(response) = client.call::<_, describe_configs::Response<'_>>(&request) else { return Vec::new() };
+    response.results.into_iter().flat_map(|result| result.configs).filter_map(select).collect()
 }
 
 fn listed_brokers(address: &str) -> Option<usize> {

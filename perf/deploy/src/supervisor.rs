@@ -15,8 +15,8 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getr
 use text::exit::PreconditionError;
 use text::units;
 
-use super::process_group::ProcessGroup;
-use super::protocol::{BrokerLaunch, StartedBroker};
+use super::process_group::{ProcessGroup, ResumeGuard};
+use super::protocol::{BrokerLaunch, ProcessAction, StartedBroker};
 use super::{affinity, disk_idle, probes};
 use crate::process::{SupervisedProcess, end_within, signal};
 use crate::scratch::{ScratchDir, remove_abandoned};
@@ -33,11 +33,14 @@ pub(super) struct SupervisedBroker {
     launch: BrokerLaunch,
     /// The commands that have not been started. The last one is the broker.
     pending: VecDeque<Vec<String>>,
+    /// Present while the broker is frozen.
+    frozen: Option<ResumeGuard>,
     /// The running command.
     current: Option<SupervisedProcess>,
     /// `None` for an attached broker, which stops by itself when this process dies.
     group: Option<ProcessGroup>,
-    was_killed: bool,
+    /// Whether a failure test has killed or stopped the broker, whose exit is then no error.
+    is_taken_down: bool,
     // Declared before `scratch`, because NFS cannot delete a directory that holds an open file.
     output: File,
     /// Reads `output` if it is in the scratch directory.
@@ -73,17 +76,17 @@ impl SupervisedBroker {
             }
         };
 
-        let values = &launch.placeholders;
-        let broker = [values.fill_all(&launch.command), launch.setting_arguments.clone()].concat();
-        let pending = launch.prepare.iter().map(|step| values.fill_all(step)).chain([broker]).collect();
+        let steps = launch.prepare.iter().map(|step| launch.placeholders.fill_all(step));
+        let pending = steps.chain([broker_command(&launch)]).collect();
         let group =
             (!launch.is_attached).then(ProcessGroup::new).transpose().context("cannot run /bin/sh")?;
         Ok(SupervisedBroker {
             launch,
             pending,
+            frozen: None,
             current: None,
             group,
-            was_killed: false,
+            is_taken_down: false,
             output,
             output_reader,
             scratch,
@@ -109,6 +112,7 @@ impl SupervisedBroker {
             match self.exit_status() {
                 None if is_broker || started.elapsed() < timeout => return Ok(None),
                 None => bail!("a prepare step did not finish within {timeout:?}"),
+                Some(_) if self.is_taken_down => return Ok(None),
                 Some(status) if is_broker => bail!("the broker exited with {status}"),
                 Some(status) => ensure!(status.success(), "a prepare step exited with {status}"),
             }
@@ -168,15 +172,46 @@ impl SupervisedBroker {
         Some(ExitStatus::from_raw(raw))
     }
 
-    /// Kills the broker with SIGKILL, to simulate a crash.
-    pub(super) fn kill(&mut self) {
-        self.was_killed = true;
-        self.send(Signal::KILL);
+    /// Returns the ID of the running process.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.current.as_ref().map(|process| process.child.id())
+    }
+
+    /// Applies the action of a failure test, without waiting for its effect.
+    pub(super) fn control(&mut self, action: ProcessAction) -> anyhow::Result<()> {
+        let has_exited = self.exit_status().is_some();
+        ensure!(!has_exited || action == ProcessAction::Start, "the broker has already exited");
+
+        match action {
+            ProcessAction::Kill => {
+                self.is_taken_down = true;
+                self.send(Signal::KILL);
+                self.frozen = None;
+            }
+            ProcessAction::Terminate => {
+                self.is_taken_down = true;
+                self.terminate();
+            }
+            ProcessAction::Freeze => {
+                let process = self.current.as_ref().context("the broker has not started")?;
+                self.frozen = Some(ResumeGuard::new(&process.child).context("cannot run /bin/sh")?);
+                // The whole group must not be frozen, because its leader has to kill it if this process dies.
+                self.send(Signal::STOP);
+            }
+            ProcessAction::Resume => self.frozen = None,
+            ProcessAction::Start => {
+                ensure!(has_exited, "the broker is still running");
+                self.current = Some(self.spawn(&broker_command(&self.launch))?);
+                self.is_taken_down = false;
+            }
+        }
+        Ok(())
     }
 
     /// Starts a graceful shutdown.
     pub(super) fn terminate(&mut self) {
         self.send(Signal::TERM);
+        self.frozen = None;
     }
 
     fn send(&mut self, to_send: Signal) {
@@ -192,7 +227,7 @@ impl SupervisedBroker {
     pub(super) fn await_exit(&mut self, timeout: Duration) -> anyhow::Result<()> {
         let Some(process) = &mut self.current else { return Ok(()) };
         match end_within(&mut process.child, timeout)? {
-            Some(status) if status.success() || self.was_killed => Ok(()),
+            Some(status) if status.success() || self.is_taken_down => Ok(()),
             Some(status) => bail!("the broker exited with {status}"),
             None => bail!("the broker did not stop within {timeout:?} and was killed"),
         }
@@ -201,6 +236,7 @@ impl SupervisedBroker {
 
 impl Drop for SupervisedBroker {
     fn drop(&mut self) {
+        self.frozen = None;
         if let Some(group) = &self.group {
             if let Some((process, timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
                 group.signal(Signal::TERM);
@@ -216,6 +252,10 @@ impl Drop for SupervisedBroker {
             let _ = fs::remove_dir_all(self.scratch.path().join(name));
         }
     }
+}
+
+fn broker_command(launch: &BrokerLaunch) -> Vec<String> {
+    [launch.placeholders.fill_all(&launch.command), launch.setting_arguments.clone()].concat()
 }
 
 /// Whether a broker would read this environment variable as a setting.
@@ -303,6 +343,40 @@ mod tests {
         }
         assert_eq!(broker.exit_status().unwrap().signal(), Some(9));
         assert!(Path::new(&format!("/proc/{pid}/stat")).exists());
+    }
+
+    #[test]
+    fn a_broker_that_was_taken_down_restarts_without_its_prepare_steps() {
+        let dir = tempfile::tempdir().unwrap();
+        let launch = BrokerLaunch {
+            parent: dir.path().into(),
+            address: "127.0.0.1".into(),
+            prepare: vec![shell("echo formatted")],
+            prepare_timeout: Duration::MAX,
+            command: shell("[ -e ran ] && exit 3; : >ran; echo started; exec sleep 60"),
+            ..BrokerLaunch::default()
+        };
+        let mut broker = SupervisedBroker::new(launch, None).unwrap();
+        let mut output = String::new();
+        while output != "formatted\nstarted\n" {
+            broker.poll().unwrap();
+            output.extend(broker.new_output());
+            std::thread::sleep(Duration::from_millis(5));
+        }
+
+        // A frozen process handles SIGTERM only after it has been resumed.
+        broker.control(ProcessAction::Freeze).unwrap();
+        broker.control(ProcessAction::Terminate).unwrap();
+        while broker.exit_status().is_none() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert!(broker.poll().is_ok());
+
+        broker.control(ProcessAction::Start).unwrap();
+        while broker.poll().is_ok() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!((broker.exit_status().unwrap().code(), broker.new_output()), (Some(3), None));
     }
 
     #[test]

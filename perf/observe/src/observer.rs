@@ -140,6 +140,11 @@ impl<'a> ClusterObserver<'a> {
         }
     }
 
+    /// Notes the time of the benchmark's latest fault or repair, which explains missing replicas until then.
+    pub fn set_last_fault(&mut self, at_s: Option<f64>) {
+        self.replicas.iter_mut().for_each(|replicas| replicas.last_fault_s = at_s);
+    }
+
     /// Adds the findings that relate the readings to the load's results.
     pub fn add_findings(&mut self, report: &mut RunReport, intervals: &[Interval]) {
         self.ssh_hosts.add_broker_totals(report);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use client::Client;
 use client::connection_config::ConnectionConfig;
-use client::metadata::{BrokerInfo, ClusterMetadata, TopicInfo, request_metadata};
+use client::metadata::{BrokerInfo, ClusterMetadata, PartitionInfo, TopicInfo, request_metadata};
 use load::clock;
 use load::plan::{Acks, Plan};
 use report::RunReport;
@@ -25,6 +25,8 @@ struct Reading {
     unix_ms: f64,
     partitions: u64,
     under_replicated: u64,
+    /// The partitions that are under-replicated although the missing replica's broker is running.
+    lagging: u64,
     high_watermark_sum: Option<i64>,
     /// The time until the next reading is due.
     period_s: u64,
@@ -38,6 +40,8 @@ pub(crate) struct ReplicaMonitor {
     received: Receiver<Option<Reading>>,
     readings: Vec<Reading>,
     may_have_followers: bool,
+    /// The time of the last fault or repair, if the benchmark takes brokers down.
+    pub(crate) last_fault_s: Option<f64>,
 }
 
 impl ReplicaMonitor {
@@ -59,6 +63,7 @@ impl ReplicaMonitor {
             received,
             readings: Vec::new(),
             may_have_followers: plan.replication != 1,
+            last_fault_s: None,
         })
     }
 
@@ -75,6 +80,7 @@ impl ReplicaMonitor {
         let Some(last) = self.readings.last() else { return };
         let mut first_lag = None;
         let mut points = Vec::new();
+        let mut after_faults = Vec::new();
         for reading in &self.readings {
             let at_s = (reading.unix_ms - report.started_unix_ms as f64).max(0.0) / 1e3;
             if at_s > report.throughput.wall_s {
@@ -82,14 +88,19 @@ impl ReplicaMonitor {
             }
             let lag = reading.high_watermark_sum.map(|sum| acknowledged(intervals, at_s).saturating_sub(sum));
             let lag_change_records = lag.map(|lag| lag.saturating_sub(*first_lag.get_or_insert(lag)));
-            points.push(ReplicaPoint {
-                at_s,
-                under_replicated: reading.under_replicated,
-                lag_change_records,
-            });
+            let point = ReplicaPoint { at_s, under_replicated: reading.under_replicated, lag_change_records };
+            points.push(point);
+            if self.last_fault_s.is_some_and(|fault_s| at_s >= fault_s) {
+                after_faults.push(ReplicaPoint { under_replicated: reading.lagging, ..point });
+            }
         }
         let rate = report.throughput.records_per_s;
         report.replicas = (!points.is_empty()).then(|| ReplicaHealth::of(last.partitions, points, rate));
+
+        // A replica that the benchmark took down has not fallen behind.
+        if let Some(health) = report.replicas.as_mut().filter(|_| self.last_fault_s.is_some()) {
+            health.fell_behind = ReplicaHealth::of(last.partitions, after_faults, rate).fell_behind;
+        }
     }
 
     /// Returns a note if the annotated final report lacks the readings to tell whether the followers kept up.
@@ -138,10 +149,14 @@ impl Poller {
                     return;
                 }
                 period_s = period_s.max(partitions().count() as u64 / PARTITIONS_PER_S);
+                let is_lagging = |p: &&PartitionInfo| {
+                    p.replicas.iter().any(|id| cluster.brokers.contains_key(id) && !p.isr.contains(id))
+                };
                 let reading = Reading {
                     unix_ms: clock::wall_ms() as f64,
                     partitions: partitions().count() as u64,
                     under_replicated: partitions().filter(|p| p.isr.len() < p.replicas.len()).count() as u64,
+                    lagging: partitions().filter(is_lagging).count() as u64,
                     high_watermark_sum: self.high_watermark_sum(&cluster),
                     period_s,
                 };
@@ -234,15 +249,50 @@ mod tests {
             unix_ms: (report.started_unix_ms + second * 1_000) as f64,
             partitions: 1,
             under_replicated: 0,
+            lagging: 0,
             high_watermark_sum: None,
             period_s: 1,
         };
         let (sender, received) = channel();
         seconds.iter().for_each(|second| sender.send(second.map(reading)).unwrap());
-        let mut monitor =
-            ReplicaMonitor { running: None, received, readings: Vec::new(), may_have_followers: true };
+        let mut monitor = ReplicaMonitor {
+            running: None,
+            received,
+            readings: Vec::new(),
+            may_have_followers: true,
+            last_fault_s: None,
+        };
         monitor.annotate(&mut report, &[]);
         monitor.note(&report)
+    }
+
+    #[test]
+    fn in_a_failure_test_only_a_running_broker_can_fall_behind() {
+        for (last_fault_s, lagging, fell_behind) in
+            [(None, 0, true), (Some(0.0), 0, false), (Some(0.0), 1, true)]
+        {
+            let mut report = report::sample::run(7).document;
+            let unix_ms = report.started_unix_ms as f64;
+            let reading = Reading {
+                unix_ms,
+                partitions: 1,
+                under_replicated: 1,
+                lagging,
+                high_watermark_sum: None,
+                period_s: 1,
+            };
+
+            let received = channel().1;
+            ReplicaMonitor {
+                running: None,
+                received,
+                readings: vec![reading],
+                may_have_followers: true,
+                last_fault_s,
+            }
+            .annotate(&mut report, &[]);
+            assert_eq!(report.lagging_replicas().is_some(), fell_behind, "{last_fault_s:?} {lagging}");
+        }
     }
 
     #[test]

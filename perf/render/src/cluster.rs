@@ -8,7 +8,8 @@ use text::units;
 /// Returns a summary of replication and failover, one sentence per element. Empty for a single broker without leader
 /// changes.
 pub fn sentences(document: &RunReport) -> Vec<String> {
-    replication(document).into_iter().chain(document.failover.as_ref().map(failover)).collect()
+    let unplanned = document.failover.as_ref().filter(|_| document.faults.is_none());
+    replication(document).into_iter().chain(unplanned.map(failover)).collect()
 }
 
 /// States the cost of replication, and warns if the brokers compete for one machine.

@@ -120,7 +120,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
         setup: outcome.setup,
         check: outcome::data_check(outcome),
         validity,
-        failover: outcome::failover(outcome, None),
+        failover: outcome::failover(outcome),
         transactions: outcome::transactions(outcome, plan),
         disk: base.disk.map(|disk| disk.beside(outcome.measured.counts.bytes_in)),
         ..base

@@ -43,6 +43,7 @@ pub(super) fn choose_broker(
         terminal::note("note    the workload's nodes key is ignored, because each host runs one broker");
     }
 
+    workload.broker_hosts = Some(nodes);
     default_replication(args, workload);
     definition.topic.iter().for_each(|(name, value)| workload.default_topic_config(name, value));
     Ok(definition)

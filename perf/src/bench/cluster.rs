@@ -1,24 +1,17 @@
-//! Checks the options of a local cluster (`--nodes`), and kills one of its brokers (`--kill-one`).
+//! Checks the options of a local cluster (`--nodes`).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use anyhow::Context;
-use client::Client;
 use deploy::setting_name;
 use deploy::topology::{parse_cpus, picked_cores};
-use load::plan::Plan;
-use load::provision::await_leaders;
-use load::{Phase, Progress};
-use report::broker::cluster::{Cluster, KilledBroker};
+use report::broker::cluster::Cluster;
 use report::run::data::BrokerFacts;
-use text::exit::{UsageError, sentence};
+use text::exit::UsageError;
 
 use super::BenchArgs;
 use super::experiment::first_cpus;
 use super::load_options::LoadOptions;
 use super::resolve::ResolvedLoad;
-use super::target::Target;
 
 /// Broker settings that `--nodes` sets, and that the user may not override.
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
@@ -69,15 +62,15 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
 /// # Errors
 /// If they conflict. The message suggests a fix.
 pub(super) fn check(resolved_load: &ResolvedLoad, args: &BenchArgs) -> Result<(), UsageError> {
-    let ResolvedLoad { plan, nodes, kill_one, .. } = resolved_load;
+    let ResolvedLoad { plan, nodes, faults, .. } = resolved_load;
     let (nodes, replicas) = (*nodes, plan.replication);
     let ours = |set: &String| OURS.iter().any(|name| set.split('=').next() == Some(name));
     let refuse = |why: &str| Err(UsageError::new(why));
     let hosts = args.ssh.broker_hosts.len();
     match () {
-        () if hosts > 0 && (nodes > 1 || *kill_one) => refuse(
-            "--nodes and --kill-one apply to local brokers; --broker-hosts starts one broker on each host",
-        ),
+        () if hosts > 0 && nodes > 1 => {
+            refuse("--nodes applies to local brokers; --broker-hosts starts one broker on each host")
+        }
         () if hosts > 0 && usize::try_from(replicas).is_ok_and(|replicas| replicas > hosts) => refuse(
             "a topic has at most one replica on each broker; lower --replication-factor or add --broker-hosts",
         ),
@@ -105,14 +98,7 @@ pub(super) fn check(resolved_load: &ResolvedLoad, args: &BenchArgs) -> Result<()
         () if nodes > 1 && usize::try_from(replicas).is_ok_and(|replicas| replicas > nodes) => refuse(
             "a topic has at most one replica on each broker; lower --replication-factor or raise --nodes",
         ),
-        () if !kill_one => Ok(()),
-        () if nodes == 1 || replicas == 1 => refuse(
-            "--kill-one needs a replica to fail over to; use --nodes 3 and a replication factor of at least 2",
-        ),
-        () if !plan.mode.produces() => {
-            refuse("--kill-one measures the effect on producers; use --mode both or produce")
-        }
-        () => Ok(()),
+        () => faults.check(plan, (args.brokers.is_empty() && !args.null).then_some(&args.set)),
     }
 }
 
@@ -126,42 +112,6 @@ pub(super) fn facts(resolved_load: &ResolvedLoad, broker: &BrokerFacts, cpus_of_
     let replicas = u32::from(resolved_load.plan.replication.unsigned_abs());
     let brokers = resolved_load.nodes as u32;
     (brokers > 1).then_some(Cluster { brokers, replicas, cpus, replication: None })
-}
-
-/// Kills a broker halfway through the measurement.
-#[derive(Debug)]
-pub(super) struct Killer<'a> {
-    pub(super) plan: &'a Plan,
-    /// `None` until the kill is attempted. Then holds the killed broker, or `Some(None)` if the attempt failed.
-    pub(super) done: Option<Option<KilledBroker>>,
-}
-
-impl Killer<'_> {
-    /// Kills a broker if the measurement has reached its midpoint and no kill has been attempted yet.
-    pub(super) fn look(&mut self, progress: &Progress, target: &Target) {
-        let due = progress.phase == Phase::Measure && progress.elapsed * 2 >= progress.length;
-        if due && self.done.is_none() {
-            let killed = self.kill(target, progress.elapsed);
-            self.done = Some(
-                killed.inspect_err(|e| eprintln!("ringlog: no broker was killed: {}", sentence(e))).ok(),
-            );
-        }
-    }
-
-    fn kill(&self, target: &Target, elapsed: Duration) -> anyhow::Result<KilledBroker> {
-        let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
-        let view = await_leaders(&mut client, self.plan)?;
-        let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
-        target.running.as_ref().context("only local brokers can be killed")?.kill(node)?;
-        Ok(KilledBroker { node, led, after_s: elapsed.as_secs_f64() })
-    }
-}
-
-/// Returns the broker that leads the most partitions, and how many it leads. Ties go to the lowest broker ID.
-fn leads_most(leaders: &[i32]) -> Option<(i32, u32)> {
-    let led = |node: i32| leaders.iter().filter(|leader| **leader == node).count() as u32;
-    let most = leaders.iter().copied().max_by_key(|node| (led(*node), std::cmp::Reverse(*node)))?;
-    Some((most, led(most)))
 }
 
 #[cfg(test)]
@@ -192,9 +142,6 @@ mod tests {
             ("nodes = 3", &null, "drop --nodes"),
             ("nodes = 3", &set, "remove them"),
             ("nodes = 3\nreplication-factor = 5", &own, "at most one replica"),
-            ("kill-one = true", &own, "--nodes 3"),
-            ("nodes = 3\nkill-one = true\nreplication-factor = 1", &own, "at least 2"),
-            ("nodes = 3\nkill-one = true\nmode = 'fetch-hot'", &own, "--mode both"),
         ] {
             assert!(said(load, args).contains(words), "{load}: {}", said(load, args));
         }
@@ -212,11 +159,5 @@ mod tests {
             let error = apply_settings(&mut args, &parse(workload).unwrap()).unwrap_err().to_string();
             assert!(error.contains(words), "{set}: {error}");
         }
-    }
-
-    #[test]
-    fn broker_with_the_most_leaderships_is_killed() {
-        assert_eq!(leads_most(&[3, 1, 2, 3, 2]), Some((2, 2)));
-        assert_eq!(leads_most(&[]), None);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 
 use deploy::certificate::Certificate;
 use deploy::topology::CpuTopology;
-use deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment, RunningCluster, affinity};
+use deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment, RunningCluster};
 use load::cpus::usable_cpus;
 use observe::journal_fill;
 use report::folder;
@@ -83,9 +83,9 @@ impl ClusterLauncher {
         }
 
         let certificate = self.tls.then(|| deployment.certificate().map(Arc::new)).transpose()?;
-        let running = deployment.start(&package, &self.spec(context, certificate)?, stop)?;
+        let mut running = deployment.start(&package, &self.spec(context, certificate)?, stop)?;
         if self.definition.is_attached && cpus.is_empty() && args.broker_cores.is_none() && !args.unpinned {
-            running.local_pids().into_iter().for_each(affinity::unpin);
+            running.unpin();
         }
 
         let mut target = self.describe(running, &deployment, stop)?;

@@ -8,6 +8,7 @@ use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
 use serde::Deserialize;
 use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg};
 
+use super::faults::{FaultList, ScheduledCommand};
 use super::named_group::{self, GroupArg};
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
@@ -28,7 +29,7 @@ pub struct LoadOptions {
     /// Operations to measure [default: both]
     #[arg(long, value_enum)]
     pub mode: Option<Mode>,
-    /// How long to measure, excluding the warm-up [default: 30s]
+    /// How long to measure, excluding the warm-up [default: 30s, or until 30s after the last fault]
     #[arg(long, value_name = "TIME")]
     pub duration: Option<DurationArg>,
     /// Warm-up time; its records are verified but not measured [default: 5s]
@@ -201,9 +202,13 @@ pub struct LoadOptions {
     /// cost of replication [default: 1]
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
-    /// With --nodes: kill the broker that leads the most partitions halfway through, and report the failover pause and
-    /// any lost records
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    /// Faults at times after the warm-up, such as kill@30s,restart@60s: kill, stop, freeze, restart, resume,
+    /// rolling-restart, or down for the whole run. kill:2 and kill:controller name the victim [default victim: the
+    /// broker that leads the most partitions]
+    #[arg(long, value_name = "FAULT@TIME,…", help_heading = "Faults")]
+    pub fault: Option<FaultList>,
+    /// Kill one broker halfway through; the same as --fault kill
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", conflicts_with = "fault", help_heading = "Faults")]
     pub kill_one: Option<bool>,
     /// Connect with TLS; a local broker gets a temporary certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -259,6 +264,14 @@ pub struct LoadOptions {
     /// Random seed for arrival times, sizes, keys and payloads [default: 1]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    /// The values of `--at`, which only a single run accepts.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub commands: Vec<ScheduledCommand>,
+    /// The number of `--broker-hosts` on which the benchmark starts a broker.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub broker_hosts: Option<usize>,
     /// Options from client properties, which take precedence over this workload's own.
     #[arg(skip)]
     #[serde(skip)]

@@ -12,9 +12,9 @@ use load::{Outcome, PartialRun, Phase, Progress};
 use observe::ClusterObserver;
 use report::run::cause::{EarlyEnd, InvalidCause};
 use report::run::data::{MachineFingerprint, Profile};
+use report::traffic::faults::Faults;
 use report::{Run, identity};
 
-use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
 use super::faults::FaultInjector;
@@ -23,7 +23,7 @@ use super::profile::{Profiler, RunningProfiler};
 use super::progress::PhaseDisplay;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
-use super::{BenchArgs, assemble, outcome};
+use super::{BenchArgs, assemble};
 
 /// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
 /// cannot stall the load. Reports still include them.
@@ -55,8 +55,9 @@ impl Measurement<'_> {
     pub(super) fn run(self) -> anyhow::Result<(Run, Outcome)> {
         let partial = &Mutex::new(PartialRun::new(&self.resolved_load.plan));
         let space = self.target.fills_data_dir().then(|| SpaceGuard::of(self.args));
+        let ResolvedLoad { faults, plan, .. } = self.resolved_load;
         let faults =
-            &Mutex::new(FaultInjector::new(&self.args.commands, &self.resolved_load.plan, self.dir)?);
+            &FaultInjector::new(faults, plan, self.target.running.as_ref(), self.target.down(), self.dir)?;
         let mut observer = RunObserver::new(self, faults);
         let mut has_live_page = false;
 
@@ -65,6 +66,9 @@ impl Measurement<'_> {
             let thread = std::thread::Builder::new().name("load".to_string());
             let generator =
                 thread.spawn_scoped(scope, move || self.drive(partial, faults, space, &updates))?;
+            let injector = std::thread::Builder::new().name("faults".to_string());
+            injector.spawn_scoped(scope, || faults.run_built_in())?;
+
             for progress in received {
                 observer.update(&progress);
                 if !has_live_page && report_interval(self.args).is_some() {
@@ -74,6 +78,7 @@ impl Measurement<'_> {
                 }
                 observer.report_if_due(partial);
             }
+            faults.end();
             generator.join().map_err(|_| anyhow::anyhow!("the load generator panicked"))?
         });
 
@@ -97,13 +102,13 @@ impl Measurement<'_> {
     fn drive(
         self,
         partial: &Mutex<PartialRun>,
-        faults: &Mutex<FaultInjector>,
+        faults: &FaultInjector<'_>,
         space: Option<SpaceGuard<'_>>,
         updates: &SyncSender<Progress>,
     ) -> anyhow::Result<Outcome> {
         let mut shortage = None;
         let mut on_progress = |progress: Progress| {
-            lock(faults).update(&progress);
+            faults.update(&progress);
             lock(partial).add(&progress);
             if let Some(metrics) = self.metrics {
                 metrics.record(&progress);
@@ -153,8 +158,7 @@ struct RunObserver<'a> {
     cluster: ClusterObserver<'a>,
     profiler: Option<RunningProfiler>,
     profile: Option<Profile>,
-    killer: Killer<'a>,
-    faults: &'a Mutex<FaultInjector>,
+    faults: &'a FaultInjector<'a>,
     phase: Option<Phase>,
     display: Option<PhaseDisplay>,
     /// The time of the last interim report, or the start of the measurement if there has been none.
@@ -162,14 +166,13 @@ struct RunObserver<'a> {
 }
 
 impl<'a> RunObserver<'a> {
-    fn new(load: Measurement<'a>, faults: &'a Mutex<FaultInjector>) -> RunObserver<'a> {
+    fn new(load: Measurement<'a>, faults: &'a FaultInjector<'a>) -> RunObserver<'a> {
         let plan = &load.resolved_load.plan;
         RunObserver {
             load,
             cluster: ClusterObserver::start(&load.target.cluster, plan, &load.args.ssh.options(), load.stop),
             profiler: None,
             profile: None,
-            killer: Killer { plan, done: None },
             faults,
             phase: None,
             display: None,
@@ -183,9 +186,6 @@ impl<'a> RunObserver<'a> {
         if self.phase != Some(progress.phase) {
             self.end_phase();
             self.start_phase(progress);
-        }
-        if self.load.resolved_load.kill_one {
-            self.killer.look(progress, self.load.target);
         }
         if let Some(display) = &mut self.display {
             display.update(progress);
@@ -238,15 +238,11 @@ impl<'a> RunObserver<'a> {
         self.cluster.finish(outcome.measured.wall);
         // Stopping the profiler is slow, so it follows the last readings.
         self.end_phase();
-        let failed_commands = lock(self.faults).finish();
+        let failed_steps = self.faults.finish();
 
         let mut run = self.report(outcome, None);
         self.cluster.add_gaps(&mut run.document);
-        failed_commands.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
-        if self.load.resolved_load.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
-            let reason = "no broker was killed: the run ended too early, or no partition leader was found";
-            run.document.validity.add(InvalidCause::Other, reason);
-        }
+        failed_steps.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
         assemble::judged(run, outcome, &self.load.resolved_load.slos)
     }
 
@@ -265,10 +261,13 @@ impl<'a> RunObserver<'a> {
         if let Some(intervals) = intervals {
             run.intervals = intervals;
         }
-        run.document.failover = outcome::failover(outcome, self.killer.done.flatten());
+        let faults = self.faults.faults();
+        self.cluster.set_last_fault(faults.as_ref().and_then(Faults::last_built_in_s));
         self.cluster.add_findings(&mut run.document, &run.intervals);
         role.annotate(&mut run.document);
-        lock(self.faults).annotate(&mut run.document);
+        if let Some(faults) = faults {
+            self.faults.annotate(faults, &mut run.document, &run.intervals);
+        }
 
         // Disk counters cannot tell a bucket from memory.
         if !resolved_load.plan.preload_remote {

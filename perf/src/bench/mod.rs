@@ -18,9 +18,9 @@
 //! | `disk` | Checks free space before and during a run |
 //! | `target` | The cluster under test, and its processes |
 //! | `launcher` | Starts a temporary cluster, on this machine or on SSH hosts |
-//! | `cluster` | The checks of `--nodes`, and `--kill-one` |
+//! | `cluster` | The checks of `--nodes` |
 //! | `broker_hosts` | The broker and the default settings for `--broker-hosts` |
-//! | `faults` | The commands of `--at`, and the recovery from each |
+//! | `faults` | Failure tests: `--fault`, `--at` and the recovery from each |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
 //! | `in_flight` | Distinguishes records in flight from a producer backlog |
 //! | `profile` | Profiles the broker with Linux `perf` |
@@ -56,7 +56,7 @@ pub(crate) mod describe;
 pub mod disk;
 pub mod distributed;
 pub(crate) mod experiment;
-mod faults;
+pub(crate) mod faults;
 pub mod floors;
 mod in_flight;
 mod input_notes;
@@ -103,7 +103,7 @@ use text::quantity::{Bytes, DurationArg};
 
 use crate::versus::{self, VersusArgs};
 pub use experiment::Variation;
-pub use faults::ScheduledCommand;
+pub use faults::{FaultList, FaultSchedule, ScheduledCommand};
 pub(crate) use launcher::PreparedBroker;
 pub use run::run;
 pub(crate) use run_floors::generator_ceiling;
@@ -186,7 +186,11 @@ pub fn run_command(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<
             anyhow::ensure!(bench.at.is_empty(), text::exit::UsageError::new(refusal));
             sweep::search_for(&bench.args)
         }
-        None => run(&BenchArgs { commands: bench.at.clone(), ..bench.args.clone() }),
+        None => {
+            let mut args = bench.args.clone();
+            args.load_options.commands.clone_from(&bench.at);
+            run(&args)
+        }
         Some(BenchCommand::Search(args)) => sweep::search(args),
         Some(BenchCommand::Curve(args)) => sweep::curve(args),
         Some(BenchCommand::Compare(args)) => pairs::run(args, known),
@@ -313,9 +317,6 @@ pub struct BenchArgs {
     /// The number of CPUs that a variant gives each local broker.
     #[arg(skip)]
     pub core_count: Option<usize>,
-    /// The values of `--at`, which subcommands do not accept.
-    #[arg(skip)]
-    pub commands: Vec<ScheduledCommand>,
     /// Options for observing external brokers.
     #[command(flatten)]
     pub remote: deploy::RemoteArgs,

@@ -8,7 +8,7 @@ use load::interval::Counts;
 use load::plan::Plan;
 use load::warm::WarmWindow;
 use report::assess::validity::{is_steal_excessive, was_mostly_idle};
-use report::broker::cluster::{Failover, KilledBroker};
+use report::broker::cluster::Failover;
 use report::latency::figures::{Percentiles, Rates};
 use report::run::cause::{EarlyEnd, InvalidCause};
 use report::run::data::{self, CheckVerdict};
@@ -165,14 +165,13 @@ pub(super) fn data_check(outcome: &Outcome) -> Check {
     }
 }
 
-/// Returns the failover section of the report: the effect of leader loss on clients, and the killed broker.
-pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Option<Failover> {
-    let seen = outcome.failover;
-    (seen.is_some() || killed.is_some()).then(|| Failover {
-        partitions: seen.map_or(0, |seen| seen.partitions as u32),
-        pause_ms: seen.map_or(0.0, |seen| seen.pause.as_secs_f64() * 1e3),
-        lost: seen.and_then(|seen| seen.lost),
-        killed,
+/// Returns the failover section of the report: the effect of leader loss on clients.
+pub(super) fn failover(outcome: &Outcome) -> Option<Failover> {
+    outcome.failover.map(|seen| Failover {
+        partitions: seen.partitions as u32,
+        pause_ms: seen.pause.as_secs_f64() * 1e3,
+        lost: seen.lost,
+        killed: None,
     })
 }
 

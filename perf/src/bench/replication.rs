@@ -1,10 +1,7 @@
 //! Measures the cost of replication by running the same load on the same brokers with one replica.
 //!
 //! One baseline run of half the duration precedes the main run and another follows it, so that drift in the machine's
-//! speed is not mistaken for replication cost. If a broker is killed, the cluster changes, so only the first baseline
-//! is compared with the part of the main run before the kill.
-
-use std::time::Duration;
+//! speed is not mistaken for replication cost.
 
 use load::plan::Pace;
 use report::Run;
@@ -30,14 +27,15 @@ pub(super) struct SingleReplicaBaseline {
 }
 
 impl SingleReplicaBaseline {
-    /// Creates the baseline for a load. Returns `None` if the load does not produce to a replicated topic, or if it
-    /// uses `--rate-of-max`, which would give each side a different rate.
+    /// Creates the baseline for a load. Returns `None` if the load does not produce to a replicated topic, if it has
+    /// faults, whose effect would pass for a cost of replication, or if it uses `--rate-of-max`, which would give each
+    /// side a different rate.
     pub(super) fn beside(
         resolved_load: &ResolvedLoad,
         load_options: &LoadOptions,
     ) -> Option<SingleReplicaBaseline> {
         let plan = &resolved_load.plan;
-        if !resolved_load.replicates() || !plan.mode.produces() {
+        if !resolved_load.replicates() || !plan.mode.produces() || !resolved_load.faults.is_empty() {
             return None;
         }
         if matches!(plan.pace, Pace::OfMax { .. }) {
@@ -48,7 +46,6 @@ impl SingleReplicaBaseline {
         let halves = if plan.stages.is_empty() { 2 } else { 1 };
         let load_options = LoadOptions {
             replication_factor: Some(1),
-            kill_one: Some(false),
             duration: Some(DurationArg(plan.duration / halves)),
             ..load_options.clone()
         };
@@ -81,10 +78,8 @@ impl SingleReplicaBaseline {
 
     /// Adds the comparison with the baseline to the main run's report.
     pub(super) fn compare(&self, run: &mut Run) {
-        let killed = run.document.failover.as_ref().and_then(|seen| seen.killed);
-        let until = killed.map_or(Duration::MAX, |killed| Duration::from_secs_f64(killed.after_s));
         let mut with = Interval::default();
-        for interval in run.intervals.iter().filter(|interval| interval.start + interval.length <= until) {
+        for interval in &run.intervals {
             with.add(interval);
             with.length += interval.length;
         }
@@ -102,7 +97,7 @@ fn side(sum: &Interval) -> ReplicationRun {
 
 #[cfg(test)]
 mod tests {
-    use report::sample;
+    use std::time::Duration;
 
     use super::super::resolve::resolve_load;
     use super::super::workload::parse;
@@ -118,26 +113,17 @@ mod tests {
 
     #[test]
     fn baseline_runs_only_for_replicated_produce_loads_without_rate_of_max() {
-        let turns_of = turns("nodes = 3\nduration = '30s'\nkill-one = true").expect("turns");
-        assert_eq!(
-            (turns_of.load_options.replication_factor, turns_of.load_options.kill_one),
-            (Some(1), Some(false))
-        );
+        let turns_of = turns("nodes = 3\nduration = '30s'").expect("turns");
+        assert_eq!(turns_of.load_options.replication_factor, Some(1));
         assert_eq!(turns_of.load_options.duration, Some(DurationArg(Duration::from_secs(15))));
-        for alone in ["", "nodes = 3\nreplication-factor = 1", "nodes = 3\nmode = 'fetch-hot'"] {
+        for alone in [
+            "",
+            "nodes = 3\nkill-one = true",
+            "nodes = 3\nreplication-factor = 1",
+            "nodes = 3\nmode = 'fetch-hot'",
+        ] {
             assert!(turns(alone).is_none(), "{alone}");
         }
         assert!(turns("nodes = 3\nrate-of-max = '50%'").is_none());
-    }
-
-    #[test]
-    fn intervals_after_a_kill_are_excluded_from_the_replication_cost() {
-        let mut run = sample::run(7);
-        let mut turns = turns("nodes = 3").expect("turns");
-        turns.sum = run.intervals[0].clone();
-        turns.compare(&mut run);
-        let both = run.document.cluster.and_then(|cluster| cluster.replication).expect("both sides");
-        assert_eq!(both.with.throughput.wall_s, 15.0, "the broker of the sample dies after 15 s");
-        assert_eq!(both.without.throughput.records, run.intervals[0].counts.records_in);
     }
 }

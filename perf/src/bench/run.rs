@@ -14,7 +14,7 @@ use super::replication::SingleReplicaBaseline;
 use super::resolve::ResolvedLoad;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
-use super::{BenchArgs, experiment, faults, measurement, slo};
+use super::{BenchArgs, experiment, measurement, slo};
 use crate::exit_code;
 
 /// Runs a benchmark and returns its exit code.
@@ -26,7 +26,6 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
     experiment::check_options_apply(args, &[args])?;
     let mut session = BenchSession::open(args)?;
     let load = session.resolve_load(&args.load_options, None)?;
-    faults::check(&args.commands, &load.plan, &load.slos)?;
 
     // 2. Deploy the brokers, after measuring the limits of the machine while it is still idle.
     let floors = RunFloors::before(args, &load.plan, &session.broker_cpus(&load))?;
@@ -34,9 +33,8 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
     session.start(&load)?;
     session.header(&load);
 
-    // 3. Run the load while observing the cluster. The effect of `--at` would pass for a cost of replication.
-    let mut baseline =
-        SingleReplicaBaseline::beside(&load, &args.load_options).filter(|_| args.commands.is_empty());
+    // 3. Run the load while observing the cluster.
+    let mut baseline = SingleReplicaBaseline::beside(&load, &args.load_options);
     let measured = measure(args, &mut session, &load, floors, baseline.as_mut());
     let stopped = session.stop();
     let (mut run, outcome) = measured?;

@@ -39,9 +39,9 @@ use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
 use super::profile::Profiler;
-use super::resolve::{ResolvedLoad, resolve_load};
+use super::resolve::{ResolvedLoad, has_timed_faults, resolve_load};
 use super::target::Target;
-use super::{BenchArgs, client_config, cluster, describe, disk, run_floors, workload};
+use super::{BenchArgs, client_config, cluster, describe, disk, faults, run_floors, workload};
 use crate::quantity::RatePlan;
 
 /// Maximum size of the file that supplies record values.
@@ -58,6 +58,8 @@ pub(super) struct BenchSession {
     out: PathBuf,
     stop: Arc<AtomicBool>,
     target: Option<Target>,
+    /// The load for which the brokers were last started.
+    launched_for: Option<ResolvedLoad>,
     launcher: Option<ClusterLauncher>,
     /// The clients' options for `--brokers`.
     security: SecurityArgs,
@@ -127,6 +129,7 @@ impl BenchSession {
             out,
             stop: text::stop::on_signal_or_hangup()?,
             target: None,
+            launched_for: None,
             launcher,
             security,
             access,
@@ -191,6 +194,13 @@ impl BenchSession {
         self.role.adjust(&mut resolved_load)?;
         resolved_load.plan.check().map_err(exit::UsageError::because)?;
         cluster::check(&resolved_load, &self.args)?;
+        ensure!(
+            !resolved_load.faults.has_built_in()
+                || self.definition().is_none_or(|it| it.start.stop_within.is_none()),
+            exit::UsageError::new(
+                "--fault cannot signal a broker that runs behind a command such as `docker run`"
+            )
+        );
         if resolved_load.plan.existing_topic {
             let plan = &mut resolved_load.plan;
             let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
@@ -221,10 +231,13 @@ impl BenchSession {
         self.cpus.place(&self.args, resolved_load.nodes, resolved_load.plan.threads).brokers
     }
 
-    /// Sets the duration and the warm-up, unless flags or the workload specify them.
+    /// Sets the duration and the warm-up, unless flags, the workload or the times of its faults specify them.
     pub(super) fn default_times(&self, load_options: &mut LoadOptions, window: Duration, warm_up: Duration) {
         let window = super::named_group::default_duration(load_options, &self.file, window);
-        load_options.duration = load_options.duration.or(self.file.duration).or(Some(DurationArg(window)));
+        if !has_timed_faults(load_options, &self.file) {
+            load_options.duration =
+                load_options.duration.or(self.file.duration).or(Some(DurationArg(window)));
+        }
         load_options.warmup = load_options.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }
 
@@ -244,6 +257,9 @@ impl BenchSession {
 
     /// Starts or discovers the brokers, without a warm-up.
     pub(super) fn launch(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
+        faults::check_slos(load)?;
+        self.launched_for = Some(load.clone());
+
         let cpus = &self.broker_cpus(load);
         let Self { args, run_id, out, stop, .. } = self;
 
@@ -424,6 +440,7 @@ impl BenchSession {
         run_id: &str,
         dir: &Path,
     ) -> anyhow::Result<(Run, Outcome)> {
+        self.prepare_cluster(&resolved_load)?;
         let target = self.target();
         target.aim(&mut resolved_load.plan);
 
@@ -454,6 +471,16 @@ impl BenchSession {
             self.left_behind = Some(error);
         }
         measured
+    }
+
+    /// Replaces a cluster that has had faults. A repair would leave unbalanced leaders and a cold JVM.
+    fn prepare_cluster(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
+        if !self.target().is_fit_for(&load.faults) {
+            self.pause()?;
+            let largest = self.launched_for.clone().expect("the session was started");
+            self.start(&largest)?;
+        }
+        self.target.as_mut().expect("the session was started").prepare_for(&load.faults, &self.stop)
     }
 
     /// Stops local brokers and deletes their data. The session can be started again.

@@ -92,9 +92,12 @@ impl Slo {
         if self.key == "failover.pause_ms" {
             return failed > 0 || value == 0.0;
         }
+        if self.key == "faults.pause_ms" {
+            return failed > 0;
+        }
         let path = self.path();
         let times_records =
-            ["produce.", "drain.produce_", "end_to_end_us."].iter().any(|part| path.contains(part));
+            ["produce.", "drain.produce_", "faults.degraded.", "end_to_end_us."].iter().any(|part| path.contains(part));
         let tail_share = split_percentile(path).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
         // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they
         // barely change it.

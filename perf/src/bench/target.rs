@@ -17,10 +17,12 @@ use load::{LoadError, Outcome, provision};
 use report::broker::remote::RemoteCluster;
 use report::identity;
 use report::run::data::BrokerFacts;
+use report::traffic::faults::AffectedBroker;
 use text::default_dirs;
 use text::exit::{self, UsageError, sentence};
 
 use super::BenchArgs;
+use super::faults::{self, FaultSchedule, Victim};
 
 /// How soon a load ends after Ctrl-C or the loss of its cluster.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -35,6 +37,10 @@ pub(super) struct Target {
     pub(super) remote: Option<RemoteCluster>,
     /// The brokers' processes, if the benchmark started them.
     pub(super) running: Option<RunningCluster>,
+    /// The victim of `--fault down`, once it is down.
+    down: Option<(Victim, AffectedBroker)>,
+    /// Whether a load with timed faults has begun, after which the cluster may lack brokers, balance or a warm JVM.
+    pub(super) is_spent: bool,
     /// Serves its clients until it is dropped.
     _null: Option<NullBroker>,
 }
@@ -50,7 +56,7 @@ impl Target {
             ..BrokerFacts::foreign(cluster.bootstrap.join(","))
         };
         let remote = Some(RemoteCluster { cluster_id: cluster.id.clone(), ..RemoteCluster::default() });
-        Target { cluster, facts, remote, running, _null: None }
+        Target { cluster, facts, remote, running, down: None, is_spent: false, _null: None }
     }
 
     /// Discovers the cluster behind `--brokers`.
@@ -89,6 +95,32 @@ impl Target {
         self.running.as_ref().is_some_and(|running| !running.local_pids().is_empty())
     }
 
+    /// Whether a load with `faults` would start from the same state as on a new cluster.
+    pub(super) fn is_fit_for(&self, faults: &FaultSchedule) -> bool {
+        !self.is_spent && self.down.is_none_or(|(victim, _)| faults.down() == Some(victim))
+    }
+
+    /// Prepares the cluster for a load with `faults`. A broker that is down is neither contacted nor observed.
+    pub(super) fn prepare_for(&mut self, faults: &FaultSchedule, stop: &AtomicBool) -> anyhow::Result<()> {
+        if let (Some(victim), Some(running), None) = (faults.down(), &self.running, self.down) {
+            // If this fails halfway, the cluster must not be used again.
+            self.is_spent = true;
+            let broker = faults::take_down(running, victim, stop).context("cannot take a broker down")?;
+
+            self.cluster.bootstrap.remove(broker.id as usize - 1);
+            self.cluster.brokers.retain(|other| other.id != broker.id);
+            self.facts.cpus_available = observe::cpus_available(&self.cluster.local_pids());
+            self.down = Some((victim, broker));
+        }
+        self.is_spent = faults.list.has_timed();
+        Ok(())
+    }
+
+    /// Returns the broker that is down throughout.
+    pub(super) fn down(&self) -> Option<AffectedBroker> {
+        self.down.map(|(_, broker)| broker)
+    }
+
     /// Points `plan` at the cluster.
     pub(super) fn aim(&self, plan: &mut Plan) {
         plan.brokers.clone_from(&self.cluster.bootstrap);
@@ -97,7 +129,10 @@ impl Target {
 
     /// Fails if a temporary cluster has lost a broker or a host, unless the user injects faults with `--at`.
     pub(super) fn check(&self, args: &BenchArgs) -> anyhow::Result<()> {
-        self.running.as_ref().filter(|_| args.commands.is_empty()).map_or(Ok(()), RunningCluster::check)
+        self.running
+            .as_ref()
+            .filter(|_| args.load_options.commands.is_empty())
+            .map_or(Ok(()), RunningCluster::check)
     }
 
     /// Runs `load`, and sets the flag that it receives on `stop` or when the cluster is lost. The generator itself would
@@ -140,6 +175,11 @@ impl Target {
 
     /// Deletes the topics of a finished load. The caller must know that the load created them.
     pub(super) fn delete_topics(&self, plan: &Plan) -> anyhow::Result<()> {
+        // The cluster is about to be deleted, and a frozen broker would delay that.
+        if self.is_spent {
+            return Ok(());
+        }
+
         // The bootstrap broker may have failed during the run.
         let listed = self.cluster.brokers.iter().map(|broker| broker.address.clone());
         let addresses: Vec<String> = plan.brokers.iter().cloned().chain(listed).collect();

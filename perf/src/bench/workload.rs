@@ -283,6 +283,9 @@ pub fn parse(text: &str) -> anyhow::Result<LoadOptions> {
     if let [one, another, ..] = paces[..] {
         bail!("{one} and {another} both set the send rate; keep one");
     }
+    if table.contains_key("fault") && table.contains_key("kill-one") {
+        bail!("fault and kill-one both set the faults; keep one");
+    }
     Ok(toml::from_str(text)?)
 }
 

@@ -11,7 +11,7 @@ use text::quantity::{DurationArg, SettingArg};
 use text::shell::quoted;
 
 use super::client_settings::TypedClientSettings;
-use crate::bench::{Variation, load_options};
+use crate::bench::{FaultList, Variation, load_options};
 use crate::threshold::ThresholdArgs;
 
 const LOCAL: &str = "Brokers on this machine";
@@ -40,6 +40,10 @@ pub struct VersusArgs {
     /// Records per second, instead of the workload's rate; 0 sends as fast as the broker responds
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = load_options::rate)]
     pub rate: Option<f64>,
+    /// Give both systems these faults, as in `ringlog bench`; on this machine, each then has three brokers [default
+    /// workload: typical]
+    #[arg(long, value_name = "FAULT@TIME,…")]
+    pub fault: Option<FaultList>,
     /// Repeat each scenario for each value of a load option, a topic or broker setting, `cores` or Ringlog's `binary`;
     /// our:NAME or their:NAME varies a broker setting of one system
     #[arg(long, value_name = "NAME=V1,V2,…")]
@@ -156,7 +160,7 @@ impl VersusArgs {
             |row: &String| !matches!(row.strip_prefix(CLUSTER_WORKLOAD), Some("-flushed" | "-default"));
         let selects_rows =
             self.quick || self.full || self.suite.is_some() || self.row.iter().any(is_suite_row);
-        if self.workload.is_empty() && !selects_rows && !self.is_all_local() {
+        if self.workload.is_empty() && !selects_rows && (self.fault.is_some() || !self.is_all_local()) {
             return vec![CLUSTER_WORKLOAD.to_string()];
         }
         self.workload.clone()
@@ -202,6 +206,7 @@ impl VersusArgs {
             ("--row", row.map_or_else(|| self.row.clone(), |row| texts([row]))),
             ("--vary", texts(&self.vary)),
             ("--rate", texts(self.rate)),
+            ("--fault", texts(&self.fault)),
             ("--duration", texts(self.duration)),
             ("--warmup", texts(self.warmup)),
             ("--broker-warmup", texts(self.broker_warmup)),

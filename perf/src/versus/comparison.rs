@@ -68,7 +68,7 @@ impl ComparisonPlan {
 
                 let mut resolved = resolver.resolve(&row).with_context(|| format!("row {}", row.name))?;
                 if row.is_user_workload {
-                    resolved.row.figures = workload_rows::figures(&resolved.ours.plan);
+                    resolved.row.figures = workload_rows::figures(&resolved.ours);
                 }
                 // A workload's two rows become the same if the command line sets their durability.
                 if rows.iter().all(|other| other.row.name != row.name) {

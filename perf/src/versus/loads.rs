@@ -18,8 +18,9 @@ use super::options::{RowOptions, override_load};
 use super::suite::{Kind, Row, Suite};
 use super::system::Systems;
 use crate::bench::experiment::{Parameter, VariantLoad, core_count, first_cpus};
+use crate::bench::faults::FaultSchedule;
 use crate::bench::load_options::LoadOptions;
-use crate::bench::resolve::resolve_load;
+use crate::bench::resolve::{ResolvedLoad, has_timed_faults, resolve_load};
 use crate::bench::{BenchArgs, client_config, describe, disk, omb, workload};
 use crate::quantity::ThreadsArg;
 
@@ -54,6 +55,7 @@ pub(super) struct BrokerLoad {
     pub(super) run: VariantLoad,
     /// The plan that `run` results in.
     pub(super) plan: Plan,
+    pub(super) faults: FaultSchedule,
     /// Whether the load may run before it is measured.
     pub(super) warm: bool,
     /// Whether the load is stopped when it has written as much as the disk has free.
@@ -163,10 +165,10 @@ impl RowResolver<'_> {
 
         let asked = resolve_load(&options, &file, String::new());
         ensure!(!asked.plan.existing_topic, "a comparison creates its own topics; remove existing-topic");
-        ensure!(!asked.kill_one, "a comparison does not kill brokers; remove kill-one");
 
         let hosts = Some(self.args.ssh.broker_hosts.len()).filter(|hosts| *hosts > 0);
-        let started = options.nodes.take().or(row.nodes).or(hosts).unwrap_or(asked.nodes);
+        let default = file.nodes.unwrap_or(if asked.faults.has_built_in() { REPLICAS } else { 1 });
+        let started = options.nodes.take().or(row.nodes).or(hosts).unwrap_or(default);
         ensure!(started > 0, "nodes must be at least 1");
         let brokers = |side| self.systems[&side].existing.as_ref().map_or(started, |it| it.broker_count);
         let mut cluster = ClusterKey {
@@ -182,6 +184,7 @@ impl RowResolver<'_> {
 
         // The cluster now has the workload's number of brokers and their settings.
         file.nodes = None;
+        file.broker_hosts = hosts.map(|_| started);
         file.broker_config.clear();
 
         set_replication(&mut options, &asked.plan, [Side::Ours, Side::Theirs].map(brokers))?;
@@ -199,7 +202,9 @@ impl RowResolver<'_> {
             notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
         }
 
-        let plan = resolve_load(&run.options, &run.workload, "ringlog-bench".to_string()).plan;
+        let ResolvedLoad { plan, faults, .. } =
+            resolve_load(&run.options, &run.workload, "ringlog-bench".to_string());
+        faults.check(&plan, system.existing.is_none().then_some(&cluster.settings))?;
         let slice = Slice { index: 0, count: self.args.ssh.hosts.len().max(1) };
         let worker = Worker { slice, run_id: 0, start_unix_ms: None, clock_offset_ns: 0 };
         Plan { worker: (slice.count > 1).then_some(worker), ..plan.clone() }.check()?;
@@ -223,6 +228,7 @@ impl RowResolver<'_> {
             document,
             run,
             plan,
+            faults,
             notes,
         })
     }
@@ -343,6 +349,7 @@ impl RowResolver<'_> {
 
         let mut typed = LoadOptions {
             rate: args.rate,
+            fault: args.fault.clone(),
             duration: args.duration,
             warmup: args.warmup,
             ..LoadOptions::default()
@@ -406,6 +413,7 @@ impl RowResolver<'_> {
         if args.rate.is_some() {
             options.load = LoadOptions { rate: args.rate, ..options.load.unpaced() };
         }
+        options.load.fault = args.fault.clone().or(options.load.fault);
         if row.warm {
             options.load.warmup = args.warmup.or(options.load.warmup);
         }
@@ -425,7 +433,8 @@ impl RowResolver<'_> {
     /// Sets the options that apply unless the row or the command line gives them.
     fn set_defaults(&self, row: &Row, options: &mut LoadOptions, file: &LoadOptions, nodes: usize) {
         let rule = &self.suite.rule;
-        let duration = row.duration.or(self.args.duration).or((!row.is_user_workload).then_some(DURATION));
+        let has_own_default = row.is_user_workload || has_timed_faults(options, file);
+        let duration = row.duration.or(self.args.duration).or((!has_own_default).then_some(DURATION));
         options.duration = options.duration.or(duration);
 
         let has_warm_up = options.warmup.or(file.warmup.filter(|_| row.is_user_workload)).is_some();

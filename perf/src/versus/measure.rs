@@ -110,6 +110,10 @@ impl<'a> VersusExperiment<'a> {
                 }
             }
 
+            if run.load.faults.list.has_timed() {
+                self.experiment.pause();
+            }
+
             let settle_s = quiet.map_or(0.0, |quiet| quiet.seconds);
             return Ok(RunOutcome {
                 tries,
@@ -152,12 +156,18 @@ impl<'a> VersusExperiment<'a> {
         let warm_up = warm_up.with_context(|| format!("cannot warm up {}", system.title()))?;
 
         let cluster = self.experiment.cluster(index);
+        let mut about = cluster.map_or(&system.definition.about, |cluster| &cluster.about).clone();
+        if let Some(cluster) = cluster.filter(|_| self.plan.loads().any(|load| load.faults.list.has_timed()))
+        {
+            about = format!("{about}; failover timeouts: {}", cluster.failover_settings.join(", "));
+        }
+
         let document = BrokerDocument {
             side,
             peer: system.definition.name.clone(),
             title: system.definition.title.clone(),
             version: system.definition.version.clone(),
-            about: cluster.map_or(&system.definition.about, |cluster| &cluster.about).clone(),
+            about,
             command: cluster.map(|cluster| cluster.command.clone()).unwrap_or_default(),
             ready_ms: cluster.map_or(0.0, |cluster| cluster.ready.as_secs_f64() * 1e3),
             warm_runs_mb_per_s: warm_up.mb_per_s,

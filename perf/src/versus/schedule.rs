@@ -43,7 +43,8 @@ impl ScheduledRun<'_> {
     /// Returns whether `next` can use this run's cluster.
     pub(super) fn shares_cluster(&self, next: &Self) -> bool {
         let cluster = &self.load.cluster;
-        cluster.kind == Kind::Load && *cluster == next.load.cluster && self.is_pinned() == next.is_pinned()
+        let is_reusable = cluster.kind == Kind::Load && !self.load.faults.list.has_timed();
+        is_reusable && *cluster == next.load.cluster && self.is_pinned() == next.is_pinned()
     }
 }
 

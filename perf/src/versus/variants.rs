@@ -164,7 +164,7 @@ fn variant(plan: &ComparisonPlan, hosts: &BrokerHosts, first: &ScheduledRun<'_>)
         worker_binary: hosts.deployment.as_ref().and_then(|deployment| deployment.worker_binary()),
         load_core: args.generator_core().filter(|_| spins),
         unpinned: !spins,
-        no_read_back: true,
+        no_read_back: plan.loads().all(|load| !load.faults.list.has_timed()),
         ..BenchArgs::default()
     };
 

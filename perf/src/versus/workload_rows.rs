@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::ensure;
 use deploy::BrokerDefinition;
 use deploy::topology::parse_cpus;
-use load::plan::{Mode, Pace, Plan};
+use load::plan::{Mode, Pace};
 use report::judge::deciding_metrics;
 use report::versus::document::{Side, SlotDocument};
 use text::quantity::DurationArg;
@@ -17,6 +17,9 @@ use super::loads::{BrokerLoad, ResolvedRow};
 use super::outcome::FAILED;
 use super::suite::{Row, Suite};
 use crate::bench::experiment::Parameter;
+
+const FAULT_FIGURES: [&str; 6] =
+    ["pause", "p99-degraded", "recovery-time", "isr-recovery-time", "lost", "duplicated"];
 
 const DRAIN_FIGURES: [&str; 9] = [
     "drain",
@@ -90,8 +93,10 @@ pub(super) fn name_after_value(row: &mut Row) {
 }
 
 /// Returns the figures for a load, with the headline first: latency at a fixed rate, and otherwise throughput.
-pub(super) fn figures(plan: &Plan) -> Vec<String> {
+pub(super) fn figures(load: &BrokerLoad) -> Vec<String> {
+    let plan = &load.plan;
     let mut figures = match plan.pace {
+        _ if load.faults.list.has_timed() => return texts(FAULT_FIGURES),
         _ if !plan.mode.produces() => return texts(["read", "cpu-read"]),
         _ if plan.drains_backlog() => return texts(DRAIN_FIGURES),
         Pace::Open { .. } => vec!["p99", "p50", "p999", "held", "throughput", "read"],

@@ -4,7 +4,6 @@ use hdrhistogram::Histogram;
 
 use super::validity;
 use crate::RunReport;
-use crate::broker::replicas::ReplicaHealth;
 use crate::compare::metric::scope;
 use crate::judge::{
     Distribution, LimitVerdict, LoadShape, Measurement, Noise, Reason, RunFacts, deciding_metrics,
@@ -55,7 +54,7 @@ impl RunReport {
             (Reason::Saturated, self.saturation().is_some()),
             (Reason::OwnRate, is_own_rate),
             (Reason::MissedRate, self.load.arrivals.records_per_s().is_some() && !self.validity.kept_up()),
-            (Reason::ReplicasBehind, self.replicas.as_ref().and_then(ReplicaHealth::caveat).is_some()),
+            (Reason::ReplicasBehind, self.replicas_caveat().is_some()),
             (Reason::ConsumersBehind, self.lagging_consumers().is_some()),
             (Reason::Invalid, self.invalid_causes().iter().any(|cause| !cause.is_noise())),
             (Reason::ColdJvm, self.broker.cold_jvm),
@@ -65,6 +64,7 @@ impl RunReport {
             load,
             has_end_to_end: self.end_to_end_us.is_some_and(|latency| latency.p99.is_some()),
             drains: self.drain.is_some(),
+            has_timed_faults: self.has_timed_faults(),
             conditions: conditions
                 .into_iter()
                 .filter_map(|(reason, applies)| applies.then_some(reason))

@@ -160,7 +160,7 @@ impl RunReport {
         self.load.arrivals.records_per_s().is_some() && !explained
     }
 
-    /// Describes the outage after `--kill-one` if it explains a missed rate: the measurement ended before the records
+    /// Describes the outage after a kill if it explains a missed rate: the measurement ended before the records
     /// that waited for a leader were acknowledged, but the cluster carried the rate before and after the outage.
     pub(crate) fn shortfall_from_kill(&self) -> Option<String> {
         let killed_s = self.failover.as_ref()?.killed?.after_s;

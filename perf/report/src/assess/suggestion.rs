@@ -10,6 +10,7 @@ const NOT_FOR_NULL_BROKER: [&str; 16] = [
     "broker-binary",
     "nodes",
     "kill-one",
+    "fault",
     "tls",
     "transactional",
     "command-config",
@@ -54,11 +55,7 @@ pub fn command(document: &RunReport, subcommand: &str, changed: &[(&str, String)
         line.push_str(&format!(" --workload {name}"));
     }
     for (name, flag) in flags(&document.command_line) {
-        let is_unsupported = match subcommand {
-            "" => false,
-            "null" => NOT_FOR_NULL_BROKER.contains(&name),
-            _ => name == "kill-one",
-        };
+        let is_unsupported = subcommand == "null" && NOT_FOR_NULL_BROKER.contains(&name);
         let is_replaced =
             changed.iter().any(|(new, _)| *new == name) || (replaces_rate && PACES.contains(&name));
         if !(is_implied(name) || is_unsupported || is_replaced) {

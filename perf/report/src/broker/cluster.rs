@@ -26,7 +26,7 @@ pub struct Replication {
     pub share: Option<f64>,
     /// The results with one replica.
     pub without: ReplicationRun,
-    /// The results with all replicas. If a broker was killed, they cover only the time before the kill.
+    /// The results with all replicas.
     pub with: ReplicationRun,
 }
 
@@ -61,7 +61,7 @@ pub struct Failover {
     pub pause_ms: f64,
     /// Number of acknowledged records missing in the final read-back, or `None` if there was no read-back.
     pub lost: Option<u64>,
-    /// The broker that this run killed, if any.
+    /// The first broker that this run killed, if any.
     pub killed: Option<KilledBroker>,
 }
 

@@ -156,9 +156,10 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
         .and_then(|cluster| cluster.topic.replication_factor)
         .or(local.map(|cluster| cluster.replicas.into()));
     let single_broker = report.broker.pid.map(|_| 1);
+    let steps = report.faults.iter().flat_map(|faults| &faults.commands);
     let counts = [
         ("generator threads", Some(report.generator.threads.len().max(1) as i64)),
-        ("--at commands", Some(report.faults.as_ref().map_or(0, |faults| faults.commands.len() as i64))),
+        ("--at commands", Some(steps.filter(|step| step.action.is_none()).count() as i64)),
         ("workers", Some(report.generator.workers.len().max(1) as i64)),
         ("brokers", cluster_size(report).or(single_broker)),
         ("replication factor", replicas.or(single_broker)),

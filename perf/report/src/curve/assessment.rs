@@ -8,7 +8,6 @@ use super::document::limited_percentiles;
 use super::point::{CurvePoint, LimitingFactor};
 use crate::Run;
 use crate::assess::judgement::RunProblem;
-use crate::broker::replicas::ReplicaHealth;
 use crate::judge::{Figure, Limit, LimitVerdict, Measurement, Noise, Reason, RunFacts};
 use crate::run::data::{RATE_TOLERANCE, SloResult};
 
@@ -36,7 +35,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint 
         end_to_end_us: report.end_to_end_us,
         consumers,
         backlog: report.backlog_growth(),
-        replicas_note: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
+        replicas_note: report.replicas_caveat(),
         throttling: report.quota_limit(),
         monitoring_notes: report.monitoring_notes.clone(),
         host_warnings: report.broker.host_warnings.clone(),

@@ -94,6 +94,8 @@ pub struct RunFacts {
     pub has_end_to_end: bool,
     /// Whether consumers drained a backlog during the run.
     pub drains: bool,
+    /// Whether faults were injected during the measurement.
+    pub has_timed_faults: bool,
     /// The conditions of the whole run. Each qualifies only some kinds of figures.
     pub conditions: BTreeSet<Reason>,
     /// The interference that the run suffered.
@@ -124,6 +126,11 @@ pub fn deciding_metrics(sides: &[Vec<RunFacts>]) -> Vec<&'static str> {
     let all = |applies: &dyn Fn(&RunFacts) -> bool| !any(&|run| !applies(run));
     if all(&|run| run.load == LoadShape::ReadOnly) {
         return vec!["throughput_read"];
+    }
+
+    // The percentiles of a whole run depend on how much of it the outage took.
+    if all(&|run| run.has_timed_faults) {
+        return vec!["pause", "degraded_p99"];
     }
 
     // Faster producers are no gain if the consumers do not read their records.

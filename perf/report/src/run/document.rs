@@ -144,7 +144,7 @@ pub struct RunReport {
     pub validity: Validity,
     /// The local cluster and its replication cost, or `None` for a single broker.
     pub cluster: Option<Cluster>,
-    /// The commands of `--at` and their effects; `None` without any.
+    /// The faults of `--fault`, the commands of `--at` and their effects; `None` without any.
     pub faults: Option<Faults>,
     /// The effect of leader loss during the run, or `None` if no partition lost its leader.
     pub failover: Option<Failover>,
@@ -230,6 +230,11 @@ impl RunReport {
         self.replicas.as_ref()?.fell_behind.clone()
     }
 
+    /// Describes replicas that fell behind at any time. In a failure test, only those that did not recover count.
+    pub fn replicas_caveat(&self) -> Option<String> {
+        if self.faults.is_some() { self.lagging_replicas() } else { self.replicas.as_ref()?.caveat() }
+    }
+
     /// Describes work that the brokers left undone, which makes the results better than they can sustain.
     pub fn deferred_work(&self) -> Option<String> {
         let backlog = self.backlog_growth().map(|growth| format!("the result {}", growth.brief()));
@@ -244,7 +249,7 @@ impl RunReport {
             .map(|_| "this OpenMessaging workload ran with its own topics and subscriptions".to_string());
         let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
         let growth = self.backlog_growth().map(|growth| format!("the result {}", growth.sentence()));
-        let replicas = self.replicas.iter().filter_map(ReplicaHealth::caveat);
+        let replicas = self.replicas_caveat().into_iter();
         let disk =
             replicas.chain(growth).chain(backlog).chain(self.broker.iops_shortage.map(IopsShortage::advice));
         self.throttling_note()

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum EventKind {
     /// A command of the user ran.
     Command,
+    /// A built-in fault or repair was applied.
+    Fault,
     /// Partitions moved to another leader.
     LeaderChange,
     /// Partitions lost their leader, and no other broker took over.
@@ -23,6 +25,7 @@ impl EventKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Command => "command",
+            Self::Fault => "fault",
             Self::LeaderChange => "leader change",
             Self::LeaderUnavailable => "leader unavailable",
             Self::Rebalance => "rebalance",

@@ -1,14 +1,15 @@
-//! The commands of `--at`, and the load before, during and after each of them.
+//! The faults of `--fault` and the commands of `--at`, and the load before, during and after each of them.
 
 use serde::{Deserialize, Serialize};
 use text::units;
 
 use super::events::{EventKind, TimelineEvent};
+use crate::RunReport;
 use crate::latency::figures::{Percentiles, Rates};
 use crate::run::data::Interval;
 
 /// The `faults` section of a report.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Faults {
     /// The results before the first command.
     pub before: Option<FaultPeriod>,
@@ -17,8 +18,88 @@ pub struct Faults {
     pub normal: Option<NormalRange>,
     /// The longest recovery; `None` unless the load recovered from every command.
     pub recovery_s: Option<f64>,
-    /// The commands, in chronological order.
+    /// The longest wait for an acknowledgement since the first command.
+    pub pause_ms: Option<f64>,
+    /// The intervals in which a command ran, the load had not recovered from one, or an ISR was not full.
+    pub degraded: Option<FaultPeriod>,
+    /// The longest time from a command until the ISRs were full; `None` unless they were full at the end.
+    pub isr_recovery_s: Option<f64>,
+    /// The settings of the brokers and producers that decide how long a failover takes, as `NAME=VALUE`.
+    #[serde(default)]
+    pub timeouts: Vec<String>,
+    /// The built-in faults and the user's commands, in chronological order.
     pub commands: Vec<FaultCommand>,
+}
+
+/// A built-in fault or repair.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FaultAction {
+    /// SIGKILL.
+    Kill,
+    /// A graceful shutdown.
+    Stop,
+    /// SIGSTOP, which leaves the broker's connections open.
+    Freeze,
+    /// Starts a killed or stopped broker with its data.
+    Restart,
+    /// Lets a frozen broker continue.
+    Resume,
+    /// Stops and starts each broker in turn. A report has one for each broker.
+    RollingRestart,
+    /// Stops a broker before the load starts.
+    Down,
+}
+
+/// The broker that a built-in fault affected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AffectedBroker {
+    /// The node ID.
+    pub id: i32,
+    /// The number of the load's partitions that it led.
+    pub led: u32,
+    /// Whether it was the active controller.
+    pub was_controller: bool,
+}
+
+impl FaultAction {
+    /// Every action.
+    pub const ALL: [FaultAction; 7] =
+        [Self::Kill, Self::Stop, Self::Freeze, Self::Restart, Self::Resume, Self::RollingRestart, Self::Down];
+
+    /// Returns the name in `--fault`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Stop => "stop",
+            Self::Freeze => "freeze",
+            Self::Restart => "restart",
+            Self::Resume => "resume",
+            Self::RollingRestart => "rolling-restart",
+            Self::Down => "down",
+        }
+    }
+
+    /// Whether the broker stays unavailable until a repair.
+    pub fn takes_broker_down(self) -> bool {
+        matches!(self, Self::Kill | Self::Stop | Self::Freeze | Self::Down)
+    }
+
+    /// Describes the action on `broker`, such as `kill broker 2 (leader of 3 partitions)`.
+    pub fn applied_to(self, broker: AffectedBroker) -> String {
+        let id = broker.id;
+        let action = match self {
+            Self::RollingRestart => format!("stop and restart broker {id}"),
+            Self::Down => format!("keep broker {id} down"),
+            _ => format!("{} broker {id}", self.name()),
+        };
+
+        let leader =
+            (broker.led > 0).then(|| format!("leader of {}", units::counted(broker.led.into(), "partition")));
+        let controller = broker.was_controller.then(|| "active controller".to_owned());
+        let roles: Vec<String> = leader.into_iter().chain(controller).collect();
+        if roles.is_empty() { action } else { format!("{action} ({})", roles.join(", ")) }
+    }
 }
 
 /// The latency and throughput limits within which an interval counts as normal.
@@ -34,25 +115,29 @@ pub struct NormalRange {
     pub records_read_per_s: f64,
 }
 
-/// One command. Times count from the start of the measurement.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// One command or built-in fault. Times count from the start of the measurement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultCommand {
     /// The command's text, for display only.
     pub command: String,
+    /// The built-in fault; `None` for a command of the user.
+    pub action: Option<FaultAction>,
+    /// The broker that the built-in fault affected.
+    pub broker: Option<AffectedBroker>,
     /// The scheduled start.
     pub at_s: f64,
     /// The actual start; `None` if it was not run.
     pub started_s: Option<f64>,
     /// How long the command ran; `None` until it exits.
     pub took_s: Option<f64>,
-    /// The exit code as a shell reports it; `None` until the command exits.
+    /// The exit code as a shell reports it; `None` until the command exits, and for a built-in fault.
     pub exit_code: Option<i32>,
     /// The command's effect on the load.
     #[serde(flatten)]
     pub effect: FaultEffect,
 }
 
-/// The load's results from the start of one `--at` command to the start of the next.
+/// The load's results from the start of one command to the start of the next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultEffect {
     /// The period up to the end of the disturbance; `None` if there was no disturbance.
@@ -107,10 +192,34 @@ impl FaultPeriod {
     }
 }
 
+impl RunReport {
+    /// Whether a fault or command was scheduled during the measurement.
+    pub fn has_timed_faults(&self) -> bool {
+        self.faults.as_ref().is_some_and(|faults| faults.timed().next().is_some())
+    }
+}
+
 impl Faults {
+    /// The commands and faults during the measurement, which are all but `down`.
+    pub fn timed(&self) -> impl Iterator<Item = &FaultCommand> {
+        self.commands.iter().filter(|command| command.action != Some(FaultAction::Down))
+    }
+
+    /// The number of brokers that built-in faults took down and did not repair.
+    pub fn brokers_left_down(&self) -> usize {
+        let actions = || self.commands.iter().filter_map(|command| command.started_s.and(command.action));
+        let repairs = actions().filter(|action| matches!(action, FaultAction::Restart | FaultAction::Resume));
+        actions().filter(|action| action.takes_broker_down()).count().saturating_sub(repairs.count())
+    }
+
+    /// The start of the last built-in fault or repair, if there was one.
+    pub fn last_built_in_s(&self) -> Option<f64> {
+        self.commands.iter().rev().find_map(|command| command.action.and(command.started_s))
+    }
+
     /// If the load was still disturbed at the end, a lower bound of the time to recover.
     pub fn unrecovered_s(&self) -> Option<f64> {
-        let first = self.commands.iter().find(|command| command.effect.recovery_s.is_none())?;
+        let first = self.timed().find(|command| command.effect.recovery_s.is_none())?;
         let last =
             first.effect.during.and(self.commands.iter().rev().find_map(|command| command.effect.during))?;
         Some(last.start_s + last.length_s - first.started_s?)
@@ -150,18 +259,33 @@ impl NormalRange {
 }
 
 impl FaultCommand {
+    /// Whether this is a command or a built-in fault.
+    pub fn kind(&self) -> EventKind {
+        if self.action.is_some() { EventKind::Fault } else { EventKind::Command }
+    }
+
+    /// Whether this gave a broker a new process.
+    pub fn has_restarted_broker(&self) -> bool {
+        self.started_s.is_some()
+            && matches!(self.action, Some(FaultAction::Restart | FaultAction::RollingRestart))
+    }
+
     /// Returns the command's mark on the timeline, if it was run.
     pub fn event(&self) -> Option<TimelineEvent> {
         let (start_s, length_s) = (self.started_s?, self.took_s.unwrap_or(0.0));
-        Some(TimelineEvent { kind: EventKind::Command, start_s, length_s, label: self.command.clone() })
+        Some(TimelineEvent { kind: self.kind(), start_s, length_s, label: self.command.clone() })
     }
 
     /// When the command ran and how it ended.
     pub fn status(&self) -> String {
-        match (self.started_s, self.exit_code.zip(self.took_s)) {
-            (None, _) => format!("at {:.1} s · not run", self.at_s),
-            (Some(at), None) => format!("at {at:.1} s · did not finish"),
-            (Some(at), Some((code, took))) => format!("at {at:.1} s · exit code {code} after {took:.1} s"),
+        match (self.started_s, self.took_s, self.exit_code) {
+            _ if self.action == Some(FaultAction::Down) => "before the load".to_string(),
+            (None, ..) => format!("at {:.1} s · not run", self.at_s),
+            (Some(at), None, _) => format!("at {at:.1} s · did not finish"),
+            (Some(at), Some(took), None) => format!("at {at:.1} s · took {took:.1} s"),
+            (Some(at), Some(took), Some(code)) => {
+                format!("at {at:.1} s · exit code {code} after {took:.1} s")
+            }
         }
     }
 
@@ -169,6 +293,7 @@ impl FaultCommand {
     pub fn recovery(&self) -> String {
         let FaultEffect { during, after, recovery_s, onset_s, disturbed_s, unattributed_s } = self.effect;
         let outcome = match (during, after, recovery_s) {
+            _ if self.action == Some(FaultAction::Down) => "degraded throughout".to_string(),
             (None, None, _) => "not assessed".to_string(),
             (None, Some(_), _) if unattributed_s > Some(0.0) => "no immediate effect".to_string(),
             (None, Some(_), _) => "no measurable effect".to_string(),

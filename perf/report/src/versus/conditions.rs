@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::RunReport;
 use crate::broker::backlog::BacklogGrowth;
-use crate::broker::replicas::ReplicaHealth;
 use crate::broker::shards::BrokerShards;
 use crate::host::usage::HostUsage;
 use crate::judge::{Distribution, LimitVerdict, LoadShape, Noise, Reason, RunFacts};
@@ -110,7 +109,7 @@ impl RunConditions {
             missed_rate: facts.has(Reason::MissedRate),
             generator_saturated: facts.has(Reason::GeneratorLimited),
             backlog: report.backlog_growth(),
-            replicas_behind: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
+            replicas_behind: report.replicas_caveat(),
             consumers_behind: facts.has(Reason::ConsumersBehind),
             slo_unmet: slos == LimitVerdict::Unmet,
             slo_open: slos == LimitVerdict::Open,

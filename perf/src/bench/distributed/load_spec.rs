@@ -20,7 +20,7 @@ pub(in crate::bench) struct LoadSpec {
 
 impl LoadSpec {
     pub(in crate::bench) fn of(resolved_load: &ResolvedLoad) -> LoadSpec {
-        let is_local = |name| matches!(name, "load.payload-file" | "load.warmup-like");
+        let is_local = |name| matches!(name, "load.payload-file" | "load.warmup-like" | "load.fault");
         let flags = resolved_load
             .settings
             .iter()

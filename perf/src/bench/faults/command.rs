@@ -6,12 +6,10 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::str::FromStr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
-use client::security::secrets::redacted;
 use report::folder;
-use report::traffic::faults::{FaultCommand, FaultEffect};
 use text::quantity::DurationArg;
 use text::terminal;
 
@@ -20,7 +18,7 @@ use text::terminal;
 pub struct ScheduledCommand {
     /// When to run the command, relative to the start of the measurement.
     pub(super) at: Duration,
-    line: String,
+    pub(super) line: String,
 }
 
 impl FromStr for ScheduledCommand {
@@ -37,8 +35,8 @@ impl FromStr for ScheduledCommand {
 
 enum ProcessState {
     Pending,
-    Running { child: Child, since: Instant },
-    Exited { code: i32, took: Duration },
+    Running(Child),
+    Exited(i32),
     Failed(io::Error),
 }
 
@@ -46,27 +44,26 @@ pub(super) struct CommandRun {
     command: ScheduledCommand,
     log_name: String,
     log: File,
-    started: Option<Duration>,
     state: ProcessState,
 }
 
 impl CommandRun {
-    pub(super) fn prepare(command: ScheduledCommand, number: usize, dir: &Path) -> anyhow::Result<Self> {
+    pub(super) fn prepare(line: &str, at: Duration, number: usize, dir: &Path) -> anyhow::Result<Self> {
         let log_name = format!("command-{number}.log");
         let log = folder::claim(dir, &log_name)
             .and_then(File::create)
             .with_context(|| format!("cannot create {log_name} in {}", dir.display()))?;
-        Ok(CommandRun { command, log_name, log, started: None, state: ProcessState::Pending })
+        let command = ScheduledCommand { at, line: line.to_owned() };
+        Ok(CommandRun { command, log_name, log, state: ProcessState::Pending })
     }
 
     /// Starts the command if it is due and has not started yet. Returns whether this call started it.
     pub(super) fn start_if_due(&mut self, elapsed: Duration) -> bool {
-        if self.started.is_some() || elapsed < self.command.at {
+        if !matches!(self.state, ProcessState::Pending) || elapsed < self.command.at {
             return false;
         }
-        self.started = Some(elapsed);
         self.state = match self.spawn() {
-            Ok(child) => ProcessState::Running { child, since: Instant::now() },
+            Ok(child) => ProcessState::Running(child),
             Err(error) => ProcessState::Failed(error),
         };
         true
@@ -86,50 +83,31 @@ impl CommandRun {
             .spawn()
     }
 
-    /// Checks whether the command has exited, and returns its exit time relative to the start of the measurement.
-    pub(super) fn poll(&mut self) -> Option<Duration> {
-        if let ProcessState::Running { child, since } = &mut self.state {
+    /// Returns the exit code, as a shell reports it, if the command has exited.
+    pub(super) fn poll(&mut self) -> Option<i32> {
+        if let ProcessState::Running(child) = &mut self.state {
             self.state = match child.try_wait().transpose()? {
                 Ok(status) => {
-                    let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
-                    ProcessState::Exited { code, took: since.elapsed() }
+                    ProcessState::Exited(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))
                 }
                 Err(error) => ProcessState::Failed(error),
             };
         }
-        Some(self.started? + self.exit()?.1)
-    }
-
-    fn exit(&self) -> Option<(i32, Duration)> {
-        match self.state {
-            ProcessState::Exited { code, took } => Some((code, took)),
-            _ => None,
-        }
-    }
-
-    pub(super) fn report(&self, effect: FaultEffect) -> FaultCommand {
-        FaultCommand {
-            command: redacted(&self.command.line),
-            at_s: self.command.at.as_secs_f64(),
-            started_s: self.started.map(|at| at.as_secs_f64()),
-            took_s: self.exit().map(|(_, took)| took.as_secs_f64()),
-            exit_code: self.exit().map(|(code, _)| code),
-            effect,
-        }
+        let ProcessState::Exited(code) = self.state else { return None };
+        Some(code)
     }
 
     /// Describes the command's failure, if any.
-    pub(super) fn finish(&mut self) -> Option<String> {
-        self.poll();
+    pub(super) fn finish(&self) -> Option<String> {
         let name = format!("the command at {}", DurationArg(self.command.at));
         match &self.state {
             ProcessState::Pending => Some(format!("{name} was not run, because the load ended earlier")),
-            ProcessState::Running { child, .. } => {
+            ProcessState::Running(child) => {
                 terminal::note(&format!("note    {name} is still running as process group {}", child.id()));
                 None
             }
-            ProcessState::Exited { code: 0, .. } => None,
-            ProcessState::Exited { code, .. } => {
+            ProcessState::Exited(0) => None,
+            ProcessState::Exited(code) => {
                 Some(format!("{name} failed with exit code {code}; see {}", self.log_name))
             }
             ProcessState::Failed(error) => Some(format!("{name} could not be run: {error}")),

@@ -1,4 +1,5 @@
-//! Finds the period of abnormal latency or throughput (the *disturbance*) that follows each `--at` command.
+//! Finds the period of abnormal latency or throughput (the *disturbance*) that follows each fault or `--at` command.
+//! Both are called commands here, as in the report.
 //!
 //! The intervals before the first command define what is normal. The tracker processes each interval as it completes,
 //! so it keeps its precision even if a long run's intervals are later merged for the report.
@@ -67,7 +68,7 @@ fn extend(period: &mut Option<Interval>, interval: &Interval) {
     }
 }
 
-/// The measurement intervals from the start of one `--at` command to the start of the next.
+/// The measurement intervals from the start of one command to the start of the next.
 #[derive(Default)]
 struct CommandWindow {
     started: Duration,

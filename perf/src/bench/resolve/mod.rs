@@ -2,6 +2,7 @@
 //! Each value is recorded with its origin for the report.
 
 mod clients;
+mod faults;
 mod groups;
 
 use std::fmt::Display;
@@ -20,8 +21,9 @@ use report::run::data::{self, LoadSettings, Origin, Setting};
 use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg, SizeRange};
 
 use self::clients::{batch_bytes, fetch_limits, producer_limits};
+pub(crate) use self::faults::has_timed_faults;
+use super::faults::FaultSchedule;
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::named_group;
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
 use crate::quantity::{AcksArg, RatePlan, ThreadsArg, TransactionSizeArg};
@@ -62,8 +64,8 @@ pub struct ResolvedLoad {
     pub threads_auto: bool,
     /// Number of local brokers to start.
     pub nodes: usize,
-    /// Whether to kill one local broker halfway through the measurement.
-    pub kill_one: bool,
+    /// The faults and commands of the measurement.
+    pub faults: FaultSchedule,
     /// Name of the workload.
     pub name: String,
     /// How a captured workload differs from its source.
@@ -144,11 +146,11 @@ impl OptionResolver<'_> {
 pub fn resolve_load(flags: &LoadOptions, file: &LoadOptions, topic: String) -> ResolvedLoad {
     let mut p = OptionResolver { flags, file, settings: Vec::new() };
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
-    let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
+    let faults = faults::schedule(&mut p, nodes);
     // Only record the setting for the report. `BenchSession` sets up TLS itself.
     p.maybe("tls", |k| &k.tls);
-    let mut plan = base_plan(&mut p, topic);
-    plan.idempotence = idempotence(&mut p, &plan, nodes);
+    let mut plan = base_plan(&mut p, topic, &faults);
+    plan.idempotence = idempotence(&mut p, &plan, nodes > 1 || faults.has_built_in());
     if plan.mode != Mode::Produce && plan.queue.is_none() {
         plan.fetch_sessions = p.maybe("fetch-sessions", |k| &k.fetch_sessions).unwrap_or(false);
     }
@@ -176,7 +178,7 @@ pub fn resolve_load(flags: &LoadOptions, file: &LoadOptions, topic: String) -> R
         approximations: file.approximations.clone(),
         threads_auto: threads == Some(ThreadsArg::Auto),
         nodes,
-        kill_one,
+        faults,
         name: flags
             .name
             .as_deref()
@@ -191,11 +193,12 @@ pub fn resolve_load(flags: &LoadOptions, file: &LoadOptions, topic: String) -> R
 }
 
 /// The plan without its rate, idempotence, topic layout and threads.
-fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
+fn base_plan(p: &mut OptionResolver<'_>, topic: String, faults: &FaultSchedule) -> Plan {
     let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
     let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 }.into());
     let codec = p.pick("compression", |k| &k.compression, || CodecArg(Codec::None)).0;
-    let duration = named_group::default_duration(p.flags, p.file, Duration::from_secs(30));
+    let shapes_batches = |k: &LoadOptions| k.batch_records.is_some() || !k.topic_profile.is_empty();
+    let needs_keys = faults.list.has_timed() && !shapes_batches(p.flags) && !shapes_batches(p.file);
     Plan {
         brokers: Vec::new(),
         access: ConnectionConfig::default(),
@@ -215,7 +218,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         size_weights: sizes.weights(),
         payload: payload(p, codec),
         payload_pool: p.maybe("payload-pool", |k| &k.payload_pool),
-        keys: p.pick("keys", |k| &k.keys, || 0),
+        keys: p.pick("keys", |k| &k.keys, || if needs_keys { super::faults::KEYS } else { 0 }),
         key_spread: p.maybe("key-spread", |k| &k.key_spread).unwrap_or_default(),
         batch_bytes: batch_bytes(p),
         linger: p.pick("linger", |k| &k.linger, || DurationArg(Duration::ZERO)).0,
@@ -240,7 +243,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         warm_up: p.pick("warmup", |k| &k.warmup, || DurationArg(Duration::from_secs(5))).0,
         warm_rule: warm_rule(p),
         transaction: p.maybe("transactional", |k| &k.transactional).map(|size| size.0),
-        duration: p.pick("duration", |k| &k.duration, || DurationArg(duration)).0,
+        duration: faults::duration(p, faults),
         interval: Duration::from_secs(1),
         bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
         preload_bytes: preload_bytes(p, mode),
@@ -277,9 +280,11 @@ fn warm_rule(p: &mut OptionResolver<'_>) -> Option<WarmRule> {
 
 /// Resolves whether producers are idempotent. As in Java's producer, a conflicting `acks` or `depth` turns default
 /// idempotence off instead of causing an error.
-fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, nodes: usize) -> bool {
-    let preferred =
-        p.flags.prefer_idempotence || p.file.prefer_idempotence || nodes > 1 || plan.transaction.is_some();
+fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, may_fail_over: bool) -> bool {
+    let preferred = p.flags.prefer_idempotence
+        || p.file.prefer_idempotence
+        || may_fail_over
+        || plan.transaction.is_some();
     let possible = plan.acks == Acks::All && plan.depth <= IDEMPOTENT_DEPTH_MAX;
     p.pick("idempotence", |k| &k.idempotence, || preferred && possible)
 }

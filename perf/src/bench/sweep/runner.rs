@@ -86,11 +86,6 @@ impl Sweep {
                 "search and curve vary the produce rate; use --mode both or produce"
             ));
         }
-        if largest.kill_one {
-            bail!(exit::UsageError::new(
-                "--kill-one applies to a single run, because later runs would have fewer brokers; drop it"
-            ));
-        }
 
         // Starting a broker would overwrite the earlier log.
         experiment::saved::move_earlier(session.out(), std::iter::empty())?;
@@ -196,12 +191,20 @@ impl Sweep {
         // Disable the simulated processing time, or the share consumers would take far too long to consume the
         // records of a closed loop.
         let processing_time = self.queue_capacity.map(|_| DurationArg(Duration::ZERO));
-        let load_options = LoadOptions {
+        let session = &mut self.experiment.variants[0].session;
+        let mut load_options = LoadOptions {
             processing_time,
             duration: Some(DurationArg(CALIBRATION)),
             ..at(&self.load_options, CLOSED_LOOP)
         };
-        let session = &mut self.experiment.variants[0].session;
+
+        // The run is too short for timed faults, but it needs the defaults that they imply.
+        let trial = session.resolve_load(&at(&self.load_options, CLOSED_LOOP), None)?;
+        if trial.faults.list.has_timed() {
+            load_options.fault = Some(trial.faults.list.without_timed());
+            load_options.keys = Some(trial.plan.keys);
+            load_options.idempotence = Some(trial.plan.idempotence);
+        }
         let resolved_load = session.resolve_load(&load_options, Some(0))?;
         let (run, outcome) = session.measure(&load_options, resolved_load, Some("maximum"))?;
 

@@ -217,7 +217,7 @@ fn fault_table(sources: &[Source], names: &[&str]) -> Markup {
             let slowest = fault.effect.during.and_then(|period| period.response_us);
             rows.push(vec![
                 name_cell(source, names[source]),
-                titled(&format!("command {} of {id}", at + 1), &fault.status()),
+                titled(&format!("{} {} of {id}", fault.kind().name(), at + 1), &fault.status()),
                 cell(fault.recovery()),
                 code(clipped(&fault.command)),
                 number(slowest.map(|us| units::with_unit(us.max, "us"))),
@@ -232,10 +232,9 @@ fn fault_table(sources: &[Source], names: &[&str]) -> Markup {
         section {
             h2 { "Faults" }
             p.lead {
-                "These commands were scheduled with " code { "--at" } ". Each run's recovery is measured \
-                 against its own load before the first command."
+                "Each run's recovery is measured against its own load before the first fault."
             }
-            (table(&["", "fault", "effect", "command line"], &["slowest response"], rows.into_iter()))
+            (table(&["", "fault", "effect", "action"], &["slowest response"], rows.into_iter()))
         }
     }
 }

@@ -23,12 +23,15 @@ const ROW_HEIGHT: f64 = 22.0;
 /// Distance from the plot area to the first row of labels.
 const BELOW: f64 = 42.0;
 
-/// Numbers the events. Commands are counted separately, so that `C2` is "command 2" in the rest of the report.
+/// Numbers the events. Commands and faults are counted separately, so that `C2` is "command 2" in the rest of the report.
 fn numbered(events: &[TimelineEvent]) -> impl Iterator<Item = (&TimelineEvent, String)> {
     let (mut commands, mut others) = (0, 0);
     events.iter().map(move |event| {
-        let (prefix, count) =
-            if event.kind == EventKind::Command { ("C", &mut commands) } else { ("", &mut others) };
+        let (prefix, count) = match event.kind {
+            EventKind::Command => ("C", &mut commands),
+            EventKind::Fault => ("F", &mut commands),
+            _ => ("", &mut others),
+        };
         *count += 1;
         (event, format!("{prefix}{count}"))
     })
