@@ -12,7 +12,7 @@ import uuid
 from pathlib import Path
 
 import network
-from bare_hosts import COORDINATOR, HOME, HOSTS, uid
+from bare_hosts import COORDINATOR, HOME, HOSTS, NODES, uid
 from broker_hosts_case import (
     ALL_HOSTS,
     BROKER_HOSTS,
@@ -37,6 +37,10 @@ def download_kafka():
 
 def parent(pid):
     return int(re.search(r"PPid:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
+
+
+def is_frozen(pid):
+    return "\nState:\tT" in Path(f"/proc/{pid}/status").read_text()
 
 
 class BrokerHosts(BrokerHostsCase):
@@ -259,6 +263,45 @@ class BrokerHosts(BrokerHostsCase):
         self.assertTrue(snapshot(self.bed.home("b") / REMOTE_DIR / "data"))
         self.finish(self.bench("--broker-hosts=b", "--duration=1s", "--unpinned", out="next"), *COMPLETED)
         self.assert_only_the_cache_remains()
+
+    def test_a_rolling_restart_and_a_curve_with_one_broker_down(self):
+        hosts = (*ALL_HOSTS, "--unpinned")
+        self.finish(self.bench(*hosts, "--fault=rolling-restart@1s", "--duration=16s"), *COMPLETED)
+        report = self.read("report.json")
+        steps = report["faults"]["commands"]
+        self.assertCountEqual([step["broker"]["id"] for step in steps if step["took_s"]], [1, 2, 3], steps)
+        self.assertEqual(report["check"]["verdict"], "passed")
+
+        self.finish(self.bench("curve", *hosts, "--fault=down", "--rates=50,100", "--repeats=1"), 0)
+        for folder in ("01", "02"):
+            report = self.read(f"{folder}/report.json")
+            self.assertEqual([len(report["per_broker"]), report["replicas"]["fell_behind"]], [2, None])
+        self.assert_only_the_cache_remains()
+
+    def bench_with_frozen_broker(self, *args):
+        bench = self.bench(*args, "--fault=freeze:2@1s,resume@5m", "--unpinned")
+        self.run_until(bench, lambda: any(map(is_frozen, self.brokers(NODES))), "a frozen broker")
+        return bench
+
+    def test_ctrl_c_ends_a_frozen_broker(self):
+        bench = self.bench_with_frozen_broker("--broker-hosts=a,b,c")
+        os.killpg(bench.pid, signal.SIGINT)
+        self.finish(bench, 130)
+        self.assert_only_the_cache_remains()
+
+    def test_dropped_link_ends_a_frozen_broker(self):
+        bench = self.bench_with_frozen_broker("--broker-hosts=a,b,c", "--ssh-timeout=5s")
+        self.addCleanup(self.bed.network.mend_all)
+        for way in self.bed.network.ways(HOSTS["b"]):
+            self.bed.network.cut(*way)
+        self.assertIn("b: ", self.finish(bench, 4))
+        wait_for(lambda: not self.brokers() | self.pids("host-agent"), "the brokers and agents to exit")
+        self.bed.kill_processes("b")
+        self.assert_only_the_cache_remains()
+
+    def test_killed_coordinator_ends_a_frozen_local_broker(self):
+        self.bench_with_frozen_broker("--nodes=3", "--data=data").kill()
+        self.wait_for_processes_to_exit()
 
     def pretend_architecture(self, host, architecture):
         uname = self.bed.home(host) / "bin/uname"

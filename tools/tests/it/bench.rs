@@ -296,9 +296,17 @@ fn killing_one_of_three_brokers_is_reported_as_a_failover() {
     let out = dir.path().join("run");
     let (cluster, failover) = (&report["cluster"], &report["failover"]);
     assert_eq!((&cluster["brokers"], &cluster["replicas"]), (&3.into(), &3.into()));
-    assert!(cluster["replication"]["share"].is_f64(), "{cluster}");
     assert!(failover["killed"]["led"].as_u64() >= Some(2), "six partitions on three brokers: {failover}");
     assert!(failover["pause_ms"].as_f64() > Some(0.0), "{failover}");
     assert_eq!((&failover["lost"], &report["check"]["duplicate"]), (&0.into(), &0.into()), "{report}");
-    assert!(out.join("one-replica-1/report.json").is_file() && out.join("broker-3.log").is_file());
+    assert!(!out.join("one-replica-1").exists() && out.join("broker-3.log").is_file());
+}
+
+#[test]
+fn three_brokers_report_the_cost_of_replication() {
+    let dir = directory();
+    let (_, report) =
+        bench_with(dir.path(), &["--nodes", "3", "--rate", "1000", "--warmup", "0s", "--duration", "1s"]);
+    assert!(report["cluster"]["replication"]["share"].is_f64(), "{}", report["cluster"]);
+    assert!(dir.path().join("run/one-replica-1/report.json").is_file());
 }

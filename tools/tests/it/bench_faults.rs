@@ -1,4 +1,4 @@
-//! Tests `ringlog bench --at`, which runs shell commands at given times during a benchmark.
+//! Tests `ringlog bench --fault` and `--at`, which inject faults at given times during a benchmark.
 
 use std::process::Command;
 
@@ -34,13 +34,38 @@ fn scheduled_commands_run_in_time_order_and_their_stall_is_reported() {
 }
 
 #[test]
-fn the_at_option_is_rejected_in_workload_files_outside_the_measurement_and_for_multiple_runs() {
+fn a_killed_broker_is_restarted_and_rejoins_the_isrs() {
+    let dir = directory();
+    let line = "--nodes 3 --rate 500 --warmup 0s --duration 8s --fault kill@1s,restart@3s --slo pause<1ms";
+    let (output, report) = bench_with(dir.path(), &line.split(' ').collect::<Vec<_>>());
+    assert_eq!(report["check"]["verdict"], "passed");
+
+    let faults = &report["faults"];
+    let (kill, restart) = (&faults["commands"][0], &faults["commands"][1]);
+    assert_eq!([&kill["action"], &restart["action"]], ["kill", "restart"]);
+    assert!(kill["broker"]["led"].as_u64() >= Some(2) && restart["took_s"].is_f64(), "{faults}");
+    assert_eq!(kill["broker"]["id"], restart["broker"]["id"]);
+    assert!(faults["isr_recovery_s"].is_f64() && faults["degraded"]["response_us"].is_object(), "{faults}");
+    assert!(faults["timeouts"].to_string().contains("broker.session.timeout.ms=500"), "{faults}");
+
+    assert_eq!((&report["slo"][0]["value"], &report["slo"][0]["held"]), (&faults["pause_ms"], &false.into()));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("was killed at"));
+}
+
+#[test]
+fn a_bad_schedule_is_refused_before_anything_starts() {
     let dir = directory();
     std::fs::write(dir.path().join("load.toml"), "at = ['1s=>ran']").unwrap();
     for (line, expected) in [
         ("--workload load.toml", "load.toml"),
         ("--duration 5s --at 5s=>ran", "--at 5s must leave 1s"),
         ("--slo faults.recovery_s<5s", "needs --at"),
+        ("--nodes 3 --fault crash@1s", "unknown fault"),
+        ("search --nodes 3 --fault restart@1s", "no earlier fault"),
+        ("curve --rates 10 --nodes 3 --fault kill@9s --duration 5s", "kill@9s must leave 1s"),
+        ("compare linger=1ms --fault down", "could not then accept writes"),
+        ("-b 127.0.0.1:1 --fault kill@1s,restart@2s", "only brokers that the benchmark starts"),
+        ("versus ringlog --fault down -- --replication-factor 1", "could not then accept writes"),
         ("--at 0s=>ran", "--at 0s must leave 1s"),
         ("curve --rates 10,20 --at 1s=>ran", "unexpected argument '--at'"),
         ("-b 127.0.0.1:1 --worker 0/2 --run-id r --at 1s=>ran", "cannot be used with"),
