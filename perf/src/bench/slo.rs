@@ -96,8 +96,9 @@ impl Slo {
             return failed > 0;
         }
         let path = self.path();
-        let times_records =
-            ["produce.", "drain.produce_", "faults.degraded.", "end_to_end_us."].iter().any(|part| path.contains(part));
+        let times_records = ["produce.", "drain.produce_", "faults.degraded.", "end_to_end_us."]
+            .iter()
+            .any(|part| path.contains(part));
         let tail_share = split_percentile(path).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
         // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they
         // barely change it.

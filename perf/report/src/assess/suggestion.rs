@@ -4,7 +4,7 @@ use crate::RunReport;
 use crate::run::data::{Origin, PACES};
 
 /// Flags that do not apply to the null broker.
-const NOT_FOR_NULL_BROKER: [&str; 16] = [
+const NOT_FOR_NULL_BROKER: [&str; 17] = [
     "null",
     "set",
     "broker-binary",

@@ -40,7 +40,8 @@ pub(super) fn duration(p: &mut OptionResolver<'_>, faults: &FaultSchedule) -> Du
     let with_groups = |usual| named_group::default_duration(p.flags, p.file, usual);
     let default = with_groups(faults.default_duration().unwrap_or(DURATION));
     let are_flags = !faults.commands.is_empty() || has_timed_faults(p.flags, &LoadOptions::default());
-    let is_too_short = p.flags.duration.is_none() && faults.default_duration() > p.file.duration.map(|time| time.0);
+    let is_too_short =
+        p.flags.duration.is_none() && faults.default_duration() > p.file.duration.map(|time| time.0);
 
     if are_flags && is_too_short {
         p.note("duration", &DurationArg(default), Origin::Default);

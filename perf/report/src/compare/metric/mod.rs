@@ -128,7 +128,7 @@ impl MetricSpec {
 
 /// The metrics of `ringlog report compare` in display order, with the names that `--metric` accepts.
 pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(|| {
-    const ALL: [(&str, &str, &str, &str); 26] = [
+    const ALL: [(&str, &str, &str, &str); 30] = [
         ("throughput", "throughput in", "MB/s", "throughput.mb_per_s"),
         ("throughput_read", "throughput out", "MB/s", "throughput_read.mb_per_s"),
         ("produce_p50", "produce p50", "us", "produce.response_us.p50"),
@@ -152,6 +152,10 @@ pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(||
         ("during_drain_p50", "p50 during drain", "us", "drain.produce_during_us.p50"),
         ("before_drain_p99", "p99 before drain", "us", "drain.produce_before_us.p99"),
         ("during_drain_p99", "p99 during drain", "us", "drain.produce_during_us.p99"),
+        ("pause", "longest pause", "ms", "faults.pause_ms"),
+        ("degraded_p99", "p99 while degraded", "us", "faults.degraded.response_us.p99"),
+        ("recovery_time", "recovery time", "s", "faults.recovery_s"),
+        ("isr_recovery_time", "ISR recovery time", "s", "faults.isr_recovery_s"),
         ("cpu_per_gb", "broker CPU per GB", "s/GB", "broker.cpu_seconds"),
         ("resident", "resident memory", "bytes", "broker.rss_bytes_max"),
         ("ready", "startup time", "ms", "broker.ready_ms"),

@@ -19,9 +19,6 @@ const FIGURES: &[(&str, &str)] = &[
     ("unchecked", "check.unchecked"),
     ("write_amplification", "disk.write_amplification"),
     ("queue_depth", "disk.queue_depth"),
-    ("pause", "faults.pause_ms"),
-    ("recovery_time", "faults.recovery_s"),
-    ("isr_recovery_time", "faults.isr_recovery_s"),
     ("steal", "validity.steal_share"),
 ];
 
