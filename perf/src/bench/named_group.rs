@@ -263,6 +263,11 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_may_have_the_name_of_a_list_in_the_report() {
+        resolved("--topic-profile name=events --slo events.p99<5ms", "").unwrap();
+    }
+
+    #[test]
     fn invalid_groups_are_refused() {
         for (flags, file, expected) in [
             ("", "[group.a]\nmember = 1", "unknown field `member`"),

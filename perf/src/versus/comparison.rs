@@ -77,6 +77,13 @@ impl ComparisonPlan {
             }
         }
 
+        for resolved in rows.iter_mut().filter(|resolved| resolved.row.is_user_workload) {
+            for (name, figure) in workload_rows::group_figures(&resolved.ours.plan) {
+                resolved.row.figures.push(name.clone());
+                suite.figure.insert(name, figure);
+            }
+        }
+
         let derived =
             rows.iter().map(|it| &it.row).filter(|row| row.derived_from.as_ref() != Some(&row.name));
         suite.row.extend(derived.cloned());

@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::ensure;
 use deploy::BrokerDefinition;
 use deploy::topology::parse_cpus;
-use load::plan::{Mode, Pace};
+use load::plan::{Mode, Pace, Plan};
+use report::compare::metric::{self, MetricSpec};
 use report::judge::deciding_metrics;
 use report::versus::document::{Side, SlotDocument};
 use text::quantity::DurationArg;
@@ -106,6 +107,19 @@ pub(super) fn figures(load: &BrokerLoad) -> Vec<String> {
     figures.extend((plan.mode == Mode::Both).then_some("end-to-end"));
     figures.push("cpu");
     texts(figures)
+}
+
+/// Returns the name and definition of each named group's figures: its latency, and its time in rebalances if it restarts.
+pub(super) fn group_figures(plan: &Plan) -> Vec<(String, MetricSpec)> {
+    let mut figures = Vec::new();
+    for group in &plan.named_groups {
+        let name = group.name.as_deref().unwrap_or_default();
+        figures.extend(metric::lookup(&format!("{name}.end_to_end_p99")));
+        if group.restarts.is_some() {
+            figures.extend(metric::lookup(&format!("{name}.rebalance_time")));
+        }
+    }
+    figures
 }
 
 /// Returns the figures that a row shows after these runs. A workload's row leads with the figure that decides between

@@ -267,9 +267,10 @@ pub fn lookup(name: &str) -> Option<(String, MetricSpec)> {
         return Some((known.clone(), MetricSpec::at(&known, path)));
     }
 
-    // A misspelt path in a section, such as `check.p99`, does not refer to a group.
+    // A misspelt path in a section, such as `check.p99`, does not refer to a group. A path in a list has a selector,
+    // so a topic may be named `events`.
     let (first, _) = name.split_once('.')?;
-    if NUMBERS.iter().any(|path| path.split(['.', '[']).next() == Some(first)) {
+    if NUMBERS.iter().any(|path| path.split('.').next() == Some(first)) {
         return None;
     }
     let scoped = names::scoped_paths(name).into_iter().map(|path| with_percentile_key(&path));
