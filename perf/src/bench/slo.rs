@@ -316,7 +316,8 @@ mod tests {
 
     #[test]
     fn every_number_of_a_report_is_a_metric() {
-        let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
+        let run = sample::with_drain(sample::distributed::with_named_rows(sample::distributed::run(7)))
+            .with_derived_fields();
         let document = metric::report(&run.document);
         let mut numbers = Vec::new();
         collect_numbers(&document, "", &mut numbers);
@@ -329,7 +330,8 @@ mod tests {
 
     #[test]
     fn every_latency_and_count_of_a_summary_is_a_metric_by_its_printed_name() {
-        let run = sample::with_drain(sample::distributed::run(7)).with_derived_fields();
+        let run = sample::with_drain(sample::distributed::with_named_rows(sample::distributed::run(7)))
+            .with_derived_fields();
         let document = metric::report(&run.document);
         let summary = render::summary::summary(&run);
         let lines = || summary.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
@@ -351,6 +353,14 @@ mod tests {
             }
         }
         assert!(rows >= 4, "{summary}");
+
+        let group = &run.document.per_group[0].name;
+        let topic = &run.document.per_topic[0].name;
+        for figure in ["end_to_end_p99", "lag", "rebalance_time"] {
+            assert!(summary.contains(figure), "{summary}");
+            value_of(&format!("{group}.{figure}"), &run, &document);
+        }
+        value_of(&format!("{topic}.produce_p99"), &run, &document);
 
         for name in ["in", "out", "catch-up", "sent", "read", "lost", "duplicate", "reordered", "corrupt"] {
             value_of(name, &run, &document);

@@ -48,7 +48,7 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "report trend",
         "Plot a history of results and mark regressions",
-        "metric threshold force json markdown html",
+        "metric threshold accept force json markdown html",
     ),
     ("report index", "Write one page that lists all reports below a directory", "html json"),
     ("report merge", "Merge the results of workers into one report", "out json"),
@@ -56,7 +56,8 @@ const COMMANDS: [(&str, &str, &str); 16] = [
 ];
 
 /// The summary of each option that `-h` shows.
-const OPTIONS: [(&str, &str); 34] = [
+const OPTIONS: [(&str, &str); 35] = [
+    ("accept", "Accept the loss in this run"),
     ("all", "Also list the specialized workloads"),
     ("broker-hosts", "Start temporary brokers on these SSH hosts"),
     ("brokers", "Running cluster"),

@@ -1,6 +1,6 @@
 //! Formats a trend report as text. The HTML page uses the same phrases and figures.
 
-use report::compare::trend::detector::{BASELINE_RUNS, TrendPoint, TrendStatus};
+use report::compare::trend::detector::{BASELINE_RUNS, Baseline, TrendPoint, TrendStatus};
 use report::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries};
 use text::units;
 
@@ -58,9 +58,19 @@ pub(crate) fn advice(series: &TrendSeries) -> Option<String> {
         return Some(format!("It stays open until it is fixed. If it is intended, add --accept {name}"));
     }
 
-    match (series.status, metric.latest().baseline) {
+    let point = metric.latest();
+    let stands_out = |baseline: &Baseline| {
+        let expected = baseline.low.min(baseline.limit)..=baseline.high.max(baseline.limit);
+        point.value.is_some_and(|value| !expected.contains(&value))
+    };
+    match (series.status, point.baseline) {
         (TrendStatus::NoBaseline, _) => Some(format!("A baseline is complete after {BASELINE_RUNS} runs.")),
-        (TrendStatus::Undecided, Some(baseline)) if series.failure.is_none() => Some(format!(
+        _ if series.failure.is_some() => None,
+        (TrendStatus::Undecided, Some(baseline)) if stands_out(&baseline) => Some(
+            "Noise in this run may explain the loss. If the next run has it too, it is a regression."
+                .to_string(),
+        ),
+        (TrendStatus::Undecided, Some(baseline)) => Some(format!(
             "Unchanged runs can lie between {} and {}, so a loss above {} is not ruled out. Measure longer, or \
              raise --threshold.",
             shown(metric, Some(baseline.low)),

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use maud::{Markup, html};
 use report::compare::trend::detector::{BASELINE_RUNS_MAX, TrendStatus};
+use report::compare::trend::entry::CAPACITY;
 use report::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries};
 use text::{calendar, units};
 
@@ -75,7 +76,7 @@ fn header(document: &TrendDocument) -> Markup {
 
     // The rate of one trial does not describe a search.
     let load = shell::load_line(&series.latest);
-    let is_capacity = series.metrics[0].metric == report::compare::trend::entry::CAPACITY;
+    let is_capacity = series.metrics[0].metric == CAPACITY;
     let load = load.split_once(" · ").filter(|_| is_capacity).map_or(load.as_str(), |(_, rest)| rest);
 
     shell::first_screen(

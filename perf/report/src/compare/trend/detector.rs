@@ -158,8 +158,10 @@ impl Detector {
             Finding::Pass => TrendStatus::Pass,
             _ if is_beyond && is_accepted => TrendStatus::Accepted,
             _ if is_beyond && self.has_open_regression => TrendStatus::Regression,
-            // A single run has no others that could outvote a stall, so its own bounds must show the loss.
-            Finding::Regression if !is_within(reading.best) => TrendStatus::Regression,
+            // A stall may explain the loss of one run, but not of the next one too.
+            Finding::Regression if !is_within(reading.best) || self.doubtful.is_some() => {
+                TrendStatus::Regression
+            }
             _ if !is_beyond && baseline.runs < BASELINE_RUNS => TrendStatus::NoBaseline,
             _ => TrendStatus::Undecided,
         };
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_that_explains_the_loss_leaves_the_run_undecided() {
+    fn a_stall_that_explains_the_loss_leaves_one_run_undecided() {
         let mut detector = Detector::new(Lower, THRESHOLD);
         for _ in 0..BASELINE_RUNS {
             detector.observe(exact(100.0), false);
@@ -305,7 +307,10 @@ mod tests {
 
         for (best, expected) in [(90.0, TrendStatus::Undecided), (500.0, TrendStatus::Regression)] {
             let stalled = Reading { value: 900.0, best, is_usable: true };
-            assert_eq!(detector.clone().observe(Some(stalled), false).status, expected);
+            let mut detector = detector.clone();
+
+            assert_eq!(detector.observe(Some(stalled), false).status, expected);
+            assert_eq!(detector.observe(Some(stalled), false).status, TrendStatus::Regression);
         }
     }
 
@@ -317,10 +322,9 @@ mod tests {
 
     #[test]
     fn simulated_histories_stay_within_the_error_rates() {
-        const TRIALS: u64 = 1_500;
-
         /// Gives the logarithm of a run's noise from the run's index.
         type Model = fn(&mut Random, u64) -> f64;
+        const TRIALS: u64 = 1_500;
 
         let models: [(&str, Model); 6] = [
             ("quiet", |random, _| 0.02 * random.normal()),

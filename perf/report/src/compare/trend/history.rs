@@ -81,7 +81,7 @@ impl Reader<'_> {
         if is_run(dir) {
             return self.add_runs(dir, None);
         }
-        if folder::has_document(dir, "curve.json") {
+        if dir.join("curve.json").is_file() {
             return self.add_curve(dir);
         }
         if let Some(sides) = sides(dir) {
@@ -145,9 +145,8 @@ fn sides(dir: &Path) -> Option<Vec<(String, PathBuf)>> {
     }
 
     let side = |name: &str| (name.to_uppercase(), dir.join(name));
-    folder::has_document(dir, "comparison.json")
-        .then(|| vec![side("a"), side("b")])
-        .filter(|sides| sides[0].1.is_dir())
+    let is_comparison = dir.join("comparison.json").is_file() && dir.join("a").is_dir();
+    is_comparison.then(|| vec![side("a"), side("b")])
 }
 
 /// Returns when the result in `dir` was written, if there is one.
