@@ -37,6 +37,7 @@
 //! | `run` | The steps of a single run |
 //! | `experiment` | Runs variants in interleaved repeats; `--vary` and the brokers' warm-up |
 //! | `pairs`, `side` | `bench compare`: interleaved runs of two settings, binaries or brokers |
+//! | `pair_budget` | The default duration of a comparison's runs, and its limit of pairs |
 //! | `floors` | `bench floors`: hardware limits, measured without a broker |
 //! | `run_floors` | `--floors`: hardware and load generator limits for one run |
 //! | `self_check` | `bench self-check`: verifies latency measurement by pausing a broker |
@@ -70,7 +71,8 @@ pub mod named_group;
 mod named_rows;
 pub mod omb;
 mod outcome;
-pub mod pairs;
+pub mod pair_budget;
+mod pairs;
 mod placement;
 mod profile;
 mod progress;

@@ -2,34 +2,35 @@
 //! It gives the same verdict as `ringlog report compare`. With `--vary`, each value is a side.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use anyhow::{Context, bail};
 use load::clock;
 use render::compare::writer::TextFormat;
 use render::compare::{overlay, paired};
 use render::page;
-use report::assess::validity;
 use report::compare::overlay::{FailedValue, source_id};
 use report::compare::runs::RunSet;
 use report::compare::source::Source;
-use report::compare::{self, CompareOptions};
+use report::compare::verdict::ComparisonDocument;
+use report::compare::{self, CompareOptions, sentence};
 use report::folder;
 use report::host::machine;
-use report::judge::LimitVerdict;
+use report::judge::{LimitVerdict, PAIRS_FIRST, PAIRS_MAX, adds_pair};
 use text::exit;
 use text::quantity::DurationArg;
 use text::terminal::{self, Screen};
 use text::{calendar, default_dirs, units};
 
 use super::experiment::{self, Experiment, Variation};
-use super::side::{BrokerSettingChecks, SideOverrides};
-use super::{BenchArgs, describe, input_notes};
+use super::side::{BrokerSettingChecks, PLAIN, SideOverrides};
+use super::{BenchArgs, describe, input_notes, pair_budget};
 use crate::exit_code;
 use crate::threshold::ThresholdArgs;
 
 /// Estimated overhead per run in seconds, beyond warm-up and measurement: startup, topic creation, read-back,
 /// shutdown and waiting for an idle disk.
-const AROUND_A_RUN_S: f64 = 4.0;
+const AROUND_A_RUN_S: f64 = 3.0;
 
 /// Text printed after the options in `--help`.
 pub(super) const AFTER: &str = "\
@@ -43,7 +44,10 @@ Add broker-name=NAME to a side to name its running broker in the reports, and
 command-config=FILE to give it its own TLS and SASL settings instead of --command-config and -X.
 A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
-Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower · 99 an SLO was violated";
+B passes once the runs rule out a loss above --threshold. Unless the workload or a flag sets --duration and
+--warmup, a steady load gets runs as short as 2 s, after 1 s of warm-up.
+
+Exit codes: 0 pass · 5 a data check failed · 6 undecided · 10 regression · 99 an SLO was violated";
 
 /// Arguments of `ringlog bench compare`.
 #[derive(clap::Args, Clone, Debug)]
@@ -61,24 +65,40 @@ pub struct CompareArgs {
     /// commas with semicolons
     #[arg(long, value_name = "NAME=V1,V2,…", conflicts_with_all = ["sides", "a", "b"], help_heading = "Comparison")]
     pub vary: Option<Variation>,
-    /// Runs of each side or value; a verdict needs at least 5
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=500), help_heading = "Comparison")]
-    pub pairs: u32,
+    /// Run each side or value exactly N times; a verdict needs at least 5 [default: 6, and more while undecided: up to
+    /// 40, or up to 10 after five minutes]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=PAIRS_MAX as i64), help_heading = "Comparison")]
+    pub pairs: Option<u16>,
     /// Metric that determines the verdict; may be repeated [default: chosen by the load]
     #[arg(long, value_name = "NAME", value_delimiter = ',', help_heading = "Comparison")]
     pub metric: Vec<String>,
     /// Write an extra copy of the HTML report to this file
     #[arg(long, value_name = "FILE", help_heading = "Comparison")]
     pub html: Option<PathBuf>,
-    /// The loss that matters.
-    #[command(flatten)]
-    pub threshold: ThresholdArgs,
+    /// Print the result as Markdown
+    #[arg(long, conflicts_with = "json", help_heading = "Comparison")]
+    pub markdown: bool,
     /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Comparison")]
     pub quiet_max: DurationArg,
+    /// The loss that matters.
+    #[command(flatten, next_help_heading = "Comparison")]
+    pub threshold: ThresholdArgs,
     /// The load that both sides share.
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = None::<&str>)]
     pub bench: BenchArgs,
+}
+
+impl CompareArgs {
+    fn options(&self) -> CompareOptions {
+        CompareOptions {
+            metrics: self.metric.clone(),
+            thresholds: self.threshold.thresholds(),
+            deliberate: true,
+            command_line: describe::as_typed(),
+            ..CompareOptions::default()
+        }
+    }
 }
 
 /// Runs both sides alternately and compares them. Returns the same exit code as `ringlog report compare`.
@@ -99,6 +119,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
         load.out = Some(experiment::saved::variant_dir(&out, index));
     }
     let mut experiment = Experiment::open(loads, Some(args.quiet_max))?;
+    shorten_runs(args, &mut experiment)?;
     announce(&experiment, args.pairs, &out)?;
     if args.vary.is_some() {
         folder::check_json(&out.join("sweep.json")).map_err(exit::UsageError::because)?;
@@ -160,20 +181,55 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
     Ok(loads)
 }
 
+/// Gives the variants short runs, unless the workload or a flag sets their times.
+fn shorten_runs(args: &CompareArgs, experiment: &mut Experiment) -> anyhow::Result<()> {
+    // Starting processes over SSH takes so long that short runs would save little.
+    if !args.bench.ssh.broker_hosts.is_empty() || !args.bench.ssh.hosts.is_empty() {
+        return Ok(());
+    }
+
+    let loads =
+        experiment.variants.iter().map(|variant| variant.session.resolve_load(&variant.load_options, None));
+    let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
+    let Some(window) = pair_budget::short_window(&loads, &args.metric) else { return Ok(()) };
+
+    for variant in &mut experiment.variants {
+        variant.session.default_times(&mut variant.load_options, window, pair_budget::WARM_UP);
+    }
+    Ok(())
+}
+
 fn measure(args: &CompareArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<()> {
-    let (count, mut has_steal) = (experiment.variants.len(), false);
-    let (planned, mut finished) = (count * args.pairs as usize, 0);
-    experiment.repeat(args.vary.as_ref().map(|vary| vary.name.as_str()), planned, out, |report| {
-        finished += 1;
-        has_steal |= validity::is_only_steal(report);
-        if finished == count && has_steal {
-            terminal::note(
-                "note    CPU steal time is high. The runs are interleaved, so it affects all variants alike, \
-                 but a small difference may go undetected",
-            );
-        }
-        finished < planned
+    let parameter = args.vary.as_ref().map(|vary| vary.name.as_str());
+    let planned = args.pairs.map(usize::from);
+    let began = Instant::now();
+
+    experiment.repeat(parameter, planned, out, |experiment, done| match planned {
+        Some(pairs) => Ok(done < pairs),
+        None => adds_pair(done, pair_budget::limit(done, began.elapsed()), || awaits_pairs(args, experiment)),
     })
+}
+
+/// Judges each variant against the first, and says why the comparison continues.
+fn awaits_pairs(args: &CompareArgs, experiment: &Experiment) -> anyhow::Result<bool> {
+    let is_running = |set: &RunSet| {
+        experiment
+            .variants
+            .iter()
+            .any(|variant| variant.failure.is_none() && variant.session.out() == set.path)
+    };
+    let sets = experiment.results()?;
+    let Some((baseline, candidates)) = sets.split_first().filter(|(first, _)| is_running(first)) else {
+        return Ok(false);
+    };
+
+    // More pairs do not help runs that cannot be compared, and the final verdict gives the reason.
+    let candidates = candidates.iter().filter(|set| is_running(set));
+    let mut verdicts = candidates.filter_map(|set| compare::compare_sets(baseline, set, args.options()).ok());
+    let Some(undecided) = verdicts.find(ComparisonDocument::awaits_pairs) else { return Ok(false) };
+
+    terminal::note(&format!("so far  {} is {}", undecided.b.name(), sentence::verdict(&undecided)));
+    Ok(true)
 }
 
 /// Parses the two sides. If only one is given, it is compared with the unmodified load.
@@ -188,17 +244,18 @@ fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[Side
     };
     let sides =
         [SideOverrides::read(&words(a, &args.a), known)?, SideOverrides::read(&words(b, &args.b), known)?];
-    if sides[0] == sides[1] {
+    let is_self_test = args.sides == [PLAIN, PLAIN];
+    if sides[0] == sides[1] && !is_self_test {
         bail!(exit::UsageError::new(
             "A and B are the same: specify a difference, such as `ringlog bench compare partitions=6 \
-             partitions=600`; `ringlog bench noise` measures the variation between identical runs"
+             partitions=600`; `ringlog bench compare default default` shows how much identical runs differ"
         ));
     }
     Ok(sides)
 }
 
 /// Validates every load, and prints the variants and their total time.
-fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<()> {
+fn announce(experiment: &Experiment, pairs: Option<u16>, out: &Path) -> anyhow::Result<()> {
     let (mut seconds, mut first_notes) = (0.0, None);
     for (index, variant) in experiment.variants.iter().enumerate() {
         let plan = variant.session.resolve_load(&variant.load_options, None)?.plan;
@@ -214,10 +271,13 @@ fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<(
         }
     }
 
-    let time = units::about(seconds * f64::from(pairs));
-    terminal::note(&format!(
-        "time    about {time}: {pairs} × each, A B B A …; --duration makes the runs shorter"
-    ));
+    let first = pairs.map_or(PAIRS_FIRST, usize::from);
+    let time = units::about(seconds * first as f64);
+    let more = match pairs {
+        Some(_) => String::new(),
+        None => format!("; more while undecided, {}", pair_budget::limit_words()),
+    };
+    terminal::note(&format!("time    about {time}: {first} × each, A B B A …{more}"));
     terminal::note(&format!("live    {}, after each run", out.join("index.html").display()));
     Ok(())
 }
@@ -229,13 +289,7 @@ fn judge(
     failures: &[(String, anyhow::Error)],
     out: &Path,
 ) -> anyhow::Result<u8> {
-    let options = CompareOptions {
-        metrics: args.metric.clone(),
-        thresholds: args.threshold.thresholds(),
-        deliberate: true,
-        command_line: describe::as_typed(),
-        ..CompareOptions::default()
-    };
+    let options = args.options();
     let publish =
         |name: &str, json: String, table: String, html: &dyn Fn(&Path) -> String| -> anyhow::Result<()> {
             let write = |file: &Path, text: String| {
@@ -250,6 +304,9 @@ fn judge(
 
             if args.bench.json {
                 println!("{json}");
+            } else if args.markdown {
+                println!("{}", table.trim_end());
+                terminal::note(&format!("report  {}", out.join("index.html").display()));
             } else {
                 print!("{table}");
                 sets.iter().for_each(experiment::print_limit);
@@ -261,8 +318,12 @@ fn judge(
     let Some(Variation { name: parameter, .. }) = &args.vary else {
         let (a, b) = (&sets[0], &sets[1]);
         let document = compare::compare_sets(a, b, options)?;
-        let (json, table) =
-            (serde_json::to_string_pretty(&document)?, paired::terminal(&document, Screen::output()));
+        let json = serde_json::to_string_pretty(&document)?;
+        let table = if args.markdown {
+            paired::markdown(&document)
+        } else {
+            paired::terminal(&document, Screen::output())
+        };
         publish("comparison.json", json, table, &|here: &Path| page::comparison(&document, a, b, here))?;
         return Ok(document.exit_code());
     };
@@ -280,7 +341,11 @@ fn judge(
 
     let (json, notice) =
         (serde_json::to_string_pretty(&document)?, FailedValue::notice(parameter, &document.failures));
-    let table = Screen::output().shown(&overlay::render(&document, &sources, TextFormat::Plain));
+    let table = if args.markdown {
+        overlay::render(&document, &sources, TextFormat::Markdown)
+    } else {
+        Screen::output().shown(&overlay::render(&document, &sources, TextFormat::Plain))
+    };
     publish("sweep.json", json, table, &|here: &Path| {
         let banner = page::Banner::for_failures(parameter, &document.failures);
         let verdicts: Vec<_> = document.sources.iter().map(|entry| entry.verdict.clone()).collect();
@@ -295,7 +360,7 @@ fn judge(
         match set.slos_verdict() {
             LimitVerdict::Met => {}
             LimitVerdict::Open => {
-                eprintln!("ringlog: the value {value} has no verdict on an SLO, which lies within its bounds")
+                eprintln!("ringlog: noise leaves an SLO undecided for the value {value}")
             }
             LimitVerdict::Unmet => eprintln!("ringlog: the value {value} violated an SLO"),
         }

@@ -14,7 +14,7 @@ use super::experiment::{Parameter, core_count};
 use super::load_options::LoadOptions;
 
 /// The name of a side that overrides nothing.
-const PLAIN: &str = "default";
+pub(super) const PLAIN: &str = "default";
 
 const CORES: &str = "server.cores=";
 

@@ -1,11 +1,13 @@
 //! The arguments of `ringlog bench versus`, and the command lines that repeat a comparison.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use client::address::broker_address;
 use client::security::secrets::redacted;
 use deploy::ssh::{HostArgs, MonitoredHost};
 use deploy::topology::{self, CpuTopology};
+use report::judge::{PAIRS_FIRST, PAIRS_LIMIT_DEFAULT};
 use text::default_dirs;
 use text::quantity::{DurationArg, SettingArg};
 use text::shell::quoted;
@@ -66,9 +68,10 @@ pub struct VersusArgs {
     /// Output directory [default: ringlog-runs/versus-NAME-DATE-ID, or under perf/runs in a checkout]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Pairs of runs per scenario; a confidence interval needs at least 5
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub pairs: u32,
+    /// Run exactly N pairs per scenario; a verdict needs at least 5 [default: 6, and up to 10 while the main metric is
+    /// undecided]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub pairs: Option<u32>,
     /// The loss of Ringlog that counts as a regression.
     #[command(flatten)]
     pub threshold: ThresholdArgs,
@@ -139,6 +142,14 @@ pub struct VersusArgs {
 }
 
 impl VersusArgs {
+    /// The least and the most pairs of a row.
+    pub(super) fn pairs(&self) -> RangeInclusive<u32> {
+        match self.pairs {
+            Some(pairs) => pairs..=pairs,
+            None => PAIRS_FIRST as u32..=*PAIRS_LIMIT_DEFAULT.start() as u32,
+        }
+    }
+
     /// Returns whether at least one side needs a temporary cluster.
     pub(super) fn starts_brokers(&self) -> bool {
         self.our_brokers.is_empty() || self.their_brokers.is_empty()
@@ -210,7 +221,7 @@ impl VersusArgs {
             ("--duration", texts(self.duration)),
             ("--warmup", texts(self.warmup)),
             ("--broker-warmup", texts(self.broker_warmup)),
-            ("--pairs", texts([self.pairs])),
+            ("--pairs", texts(self.pairs)),
             ("--threshold", texts(&self.threshold.threshold)),
             ("--set", texts(&self.set)),
             ("--their-set", texts(&self.their_set)),

@@ -1,6 +1,7 @@
 //! The results in a comparison's output directory. They are saved after every run.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::path::Path;
 
 use anyhow::Context;
@@ -8,9 +9,11 @@ use load::clock;
 use render::compare::versus;
 use render::page;
 use report::folder;
+use report::judge::{PAIRS_PER_ROUND, adds_pair};
 use report::run::data::MachineFingerprint;
 use report::versus::document::{
-    self, BrokerDocument, HostDocument, RowDocument, RuleDocument, SCHEMA_VERSION, Side, VersusReport,
+    self, BrokerDocument, HostDocument, ResultDocument, RowDocument, RuleDocument, SCHEMA_VERSION, Side,
+    VersusReport,
 };
 use text::exit::UsageError;
 
@@ -101,12 +104,28 @@ impl<'a> ComparisonResults<'a> {
 
     /// Returns whether a row already has this run, or takes no more runs.
     pub(super) fn is_done(&self, name: &str, pair: u32, side: Side) -> bool {
+        if pair > self.pairs_wanted(name) {
+            return true;
+        }
+
         self.row(name).is_some_and(|row| {
             let mut slots = row.slots.iter().chain(&row.unpinned);
             row.not_measured.is_some()
                 || (pair != UNPINNED && self.inputs.closed_rows.contains(name))
                 || slots.any(|slot| (slot.pair, slot.side) == (pair, side))
         })
+    }
+
+    /// The number of pairs that a row is known to need, in whole rounds.
+    fn pairs_wanted(&self, name: &str) -> u32 {
+        let (least, limit) = self.plan.args.pairs().into_inner();
+        let Some(row) = self.row(name) else { return least };
+        let done = document::pairs(&row.slots).map(|(ours, _)| ours.pair as usize).max().unwrap_or(0);
+
+        let awaits_pairs = row.results.first().is_some_and(ResultDocument::awaits_pairs);
+        let Ok(adds) = adds_pair(done, limit as usize, || Ok::<_, Infallible>(awaits_pairs));
+        let wanted = if adds { (done + 1).next_multiple_of(PAIRS_PER_ROUND) } else { done };
+        (wanted as u32).clamp(least, limit)
     }
 
     /// Adds a run to its rows. `ceilings` has the load generator's maximum for each row name.
@@ -233,7 +252,7 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
 mod tests {
     use report::versus::sample;
 
-    use super::super::schedule;
+    use super::super::{fixture, schedule};
     use super::*;
 
     #[test]
@@ -267,6 +286,30 @@ mod tests {
         let results = ComparisonResults::open(&plan, out.path(), earlier.machine).unwrap();
         let left = schedule::runs(&plan, |row, pair, side| results.is_done(row, pair, side));
         assert_eq!(left.iter().map(|run| run.pair).collect::<Vec<_>>(), [6, 6]);
+    }
+
+    #[test]
+    fn a_row_gets_more_pairs_only_while_its_main_metric_is_undecided() {
+        for (flags, spread, expected) in [("", 1.0, 6), ("", 9.0, 10), (" --pairs 7", 9.0, 7)] {
+            let out = tempfile::tempdir().unwrap();
+            let plan = ComparisonPlan::parse(&format!("kafka --row depth1{flags}")).unwrap();
+            let mut results = ComparisonResults::open(&plan, out.path(), sample::document().machine).unwrap();
+
+            let mut pairs = 0;
+            while let Some(run) =
+                schedule::runs(&plan, |row, pair, side| results.is_done(row, pair, side)).first()
+            {
+                let (resolved, side) = run.rows[0];
+                let is_worse = (side == Side::Ours) == run.pair.is_multiple_of(2);
+                let mut slot = fixture::slot(run.pair, side, 0.0);
+                slot.values =
+                    [(resolved.row.figures[0].clone(), Some(if is_worse { spread } else { 1.0 }))].into();
+
+                results.update(resolved, |row| row.slots.push(slot));
+                pairs = run.pair;
+            }
+            assert_eq!(pairs, expected, "{flags} {spread}");
+        }
     }
 
     #[test]

@@ -60,7 +60,7 @@ impl RecordedInputs {
             // Each row states its own duration, so --duration applies only to the lab's remaining rows.
             let keeps_duration = measured.is_some_and(|row| {
                 args.uses_lab_rows()
-                    && row.slots.len() >= 2 * args.pairs as usize
+                    && row.slots.len() >= 2 * *args.pairs().start() as usize
                     && row.duration_s.total_cmp(&resolved.ours.plan.duration.as_secs_f64()).is_ne()
             });
             for (side, load) in resolved.loads() {

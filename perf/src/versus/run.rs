@@ -1,5 +1,6 @@
 //! Runs `bench versus`: plans the comparison, prepares the hosts, and then measures and saves each run.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -79,8 +80,10 @@ fn remaining<'a>(plan: &'a ComparisonPlan, results: &ComparisonResults<'_>) -> V
 }
 
 fn announce(plan: &ComparisonPlan, earlier: &VersusReport, runs: &[ScheduledRun<'_>], out: &Path) {
-    let (theirs, pairs) = (plan.systems[&Side::Theirs].title(), plan.args.pairs);
-    eprintln!("versus  {theirs} · {pairs} × each row · into {}", out.display());
+    let theirs = plan.systems[&Side::Theirs].title();
+    let (pairs, limit) = plan.args.pairs().into_inner();
+    let more = if limit > pairs { format!(", and up to {limit} while undecided") } else { String::new() };
+    eprintln!("versus  {theirs} · {pairs} × each row{more} · into {}", out.display());
     eprintln!("rows    {}", texts(plan.rows.iter().map(|resolved| &resolved.row.name)).join(", "));
     let setups: BTreeSet<String> =
         plan.rows.iter().map(|row| workload_rows::setup(row, &plan.args)).collect();
@@ -109,8 +112,7 @@ fn measure<'a>(
     let mut experiment = VersusExperiment::open(plan, &hosts, &runs, out, stop)?;
     let ceilings = generator_ceilings(plan, results, stop)?;
 
-    let planned = runs.len();
-    let mut finished = 0;
+    let finished = Cell::new(0);
     let mut estimator = TimeEstimator::default();
 
     let run_next = |results: &mut ComparisonResults<'a>| {
@@ -119,8 +121,8 @@ fn measure<'a>(
         let is_started = experiment.is_started(run);
         eprintln!(
             "run     {} of {}, about {} left: {}, {} {}",
-            finished + 1,
-            finished + runs.len(),
+            finished.get() + 1,
+            finished.get() + runs.len(),
             units::about(estimator.seconds(&runs, &plan.systems, is_started)),
             run.folder(),
             run.load.document.broker,
@@ -135,11 +137,11 @@ fn measure<'a>(
         let next = remaining(plan, results);
         print_finished_rows(run, &next, results);
         runs = next;
-        finished += 1;
+        finished.set(finished.get() + 1);
         Ok(true)
     };
     let measured = experiment::run_all(results, run_next, |results, banner| {
-        if remaining(plan, results).len() < planned { results.save(banner) } else { Ok(()) }
+        if finished.get() > 0 { results.save(banner) } else { Ok(()) }
     });
 
     // The results are complete even if a topic remains on an existing cluster.
@@ -215,7 +217,7 @@ pub(super) fn exit_code(report: &VersusReport) -> u8 {
         match verdict {
             LimitVerdict::Met => {}
             LimitVerdict::Open => {
-                eprintln!("ringlog: row {} has no verdict on an SLO, which lies within its bounds", row.name)
+                eprintln!("ringlog: noise leaves an SLO undecided in row {}", row.name)
             }
             LimitVerdict::Unmet => eprintln!("ringlog: Ringlog violated an SLO in row {}", row.name),
         }

@@ -56,7 +56,7 @@ pub(super) fn runs(
     let args = &plan.args;
     let mut all = Vec::new();
     for group in groups(plan.rows.iter()) {
-        all.extend((1..=args.pairs).flat_map(|pair| runs_of_pair(&group, pair, &is_done)));
+        all.extend((1..=*args.pairs().end()).flat_map(|pair| runs_of_pair(&group, pair, &is_done)));
     }
     if args.unpinned || (args.full && args.is_all_local()) {
         for group in groups(plan.rows.iter()) {

@@ -170,6 +170,19 @@ fn compare(place: &Place, line: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+fn a_comparison_runs_six_pairs_before_it_stops_and_prints_markdown() {
+    let place = directory();
+    // These runs drain nothing, so no further pair could decide.
+    let line = "bench compare default default --null --metric drain_time --markdown --rate 500 --out out";
+    let output = ringlog(&place, &line.split(' ').chain(SHORT).collect::<Vec<_>>());
+
+    let printed = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(6), "{printed}{}", text(&output.stderr));
+    assert!(printed.starts_with("**undecided") && !printed.contains("index.html"), "{printed}");
+    assert_eq!(json(&place.path().join("out/comparison.json"))["pairs"], 6);
+}
+
+#[test]
 fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
     let place = directory();
     let out = place.path().join("out");

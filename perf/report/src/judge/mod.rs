@@ -28,5 +28,7 @@ pub use facts::{LoadShape, Noise, Reason, RunFacts, deciding_metrics, is_usual};
 pub(crate) use figure::LATE_REACH;
 pub use figure::{Distribution, Figure, FigureKind, Measurement};
 pub use limit::{Limit, LimitVerdict};
-pub use rule::{Finding, PAIRS_LIMIT_DEFAULT, PAIRS_MAX, adds_pair, decide, more_pairs};
+pub use rule::{
+    Finding, PAIRS_FIRST, PAIRS_LIMIT_DEFAULT, PAIRS_MAX, PAIRS_PER_ROUND, adds_pair, decide, more_pairs,
+};
 pub use unit::MetricUnit;

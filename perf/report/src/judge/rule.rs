@@ -8,7 +8,10 @@ use text::exit;
 use crate::compare::stats::{self, BetterDirection, Comparison};
 
 /// A live comparison is judged only after whole rounds of A B B A, in which linear drift cancels out.
-const PAIRS_PER_ROUND: usize = 2;
+pub const PAIRS_PER_ROUND: usize = 2;
+
+/// The pairs that a live comparison runs before it is first judged.
+pub const PAIRS_FIRST: usize = stats::PAIRS_MIN.next_multiple_of(PAIRS_PER_ROUND);
 
 /// The range of a live comparison's limit, unless the user sets the number of pairs. Shorter runs get more pairs.
 pub const PAIRS_LIMIT_DEFAULT: RangeInclusive<usize> = 10..=40;
@@ -118,7 +121,7 @@ pub fn adds_pair<E>(
     if done >= limit {
         return Ok(false);
     }
-    if done < stats::PAIRS_MIN || !done.is_multiple_of(PAIRS_PER_ROUND) {
+    if done < PAIRS_FIRST || !done.is_multiple_of(PAIRS_PER_ROUND) {
         return Ok(true);
     }
     awaits_pairs()

@@ -118,3 +118,57 @@ fn set(object: &mut Value, keys: Value) {
         object.extend(keys);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::verdict::ComparisonDocument;
+    use crate::upgrade::{complete_comparison, complete_versus, parse};
+    use crate::versus::document::VersusReport;
+    use crate::versus::sample;
+
+    #[test]
+    fn a_saved_comparison_that_hid_a_regression_opens_as_one() {
+        let side = json!({ "path": "a", "broker": "b", "tool_version": "0.3.0", "runs": [], "merged": {} });
+        let saved = json!({
+            "schema_version": 1, "kind": "comparison", "a": side, "b": side, "workload": "w", "durability": "d",
+            "hardware_id": "h", "pairs": 5, "interleaved": true, "noise": { "source": "none", "floors": {} },
+            "finding": "too_few_pairs", "failure": null, "warnings": [], "differences": [], "command_line": "",
+            "metrics": [{
+                "metric": "produce_p99", "label": "produce p99", "unit": "us", "better": "lower", "primary": true,
+                "a": 10.0, "b": 60.0, "pairs": 5, "left_out": 0, "median_ratio": 6.0, "low": 0.07, "high": 6.1,
+                "noise_floor": null, "smallest_seen": 88.0, "finding": "no_change", "no_verdict": "noise",
+                "at_least": null, "runs": [[10, 60], [10, 61], [900, 60], [10, 59], [10, 60]],
+            }],
+        });
+
+        let opened: ComparisonDocument = parse(saved.to_string().as_bytes(), complete_comparison).unwrap();
+        assert_eq!(
+            (opened.finding, opened.metrics[0].threshold),
+            (Finding::Regression, threshold::TAIL_DEFAULT)
+        );
+        assert_eq!(opened.warnings, [NOTE]);
+    }
+
+    #[test]
+    fn a_saved_result_of_versus_keeps_its_ratio_and_its_reason_unless_that_was_noise() {
+        let current = sample::document();
+        for (keys, expected) in [
+            (json!({ "no_factor": "a run was saturated" }), Some(Reason::Saturated)),
+            (json!({ "no_factor": "…", "no_factor_reason": "cold_jvm" }), Some(Reason::ColdJvm)),
+            (json!({ "no_factor": "…", "no_factor_reason": "noise", "no_verdict": "noise" }), None),
+        ] {
+            let mut saved = json!(current);
+            visit(&mut saved, "rows.results", &mut |result| {
+                set(result, json!({ "threshold": null, "finding": "faster", "times_better": {} }));
+                set(result, keys.clone());
+            });
+
+            let opened: VersusReport = parse(saved.to_string().as_bytes(), complete_versus).unwrap();
+            for (old, new) in opened.rows[0].results.iter().zip(&current.rows[0].results) {
+                assert!((old.times_better.median_ratio - new.times_better.median_ratio).abs() < 1e-9);
+                assert_eq!(old.not_comparable, expected);
+            }
+        }
+    }
+}

@@ -398,6 +398,11 @@ pub struct ResultDocument {
 }
 
 impl ResultDocument {
+    /// Whether the finding is undecided, and more pairs could give one that the row would show.
+    pub fn awaits_pairs(&self) -> bool {
+        self.finding == Finding::Undecided && self.not_comparable.is_none() && self.times_better.has_interval
+    }
+
     /// Returns each side's median and the summary of its runs, with Ringlog's first.
     pub fn sides(&self) -> [(Option<f64>, &RunsSummary); 2] {
         [(self.ours, &self.ours_runs), (self.theirs, &self.theirs_runs)]

@@ -1,5 +1,5 @@
 //! An experiment is a list of *variants*, which run in interleaved repeats on local brokers, SSH hosts or existing
-//! clusters. `compare` has one variant for each side or value, and `noise`, `curve` and `search` have a single one.
+//! clusters. `compare` has one variant for each side or value, and `curve` and `search` have a single one.
 //!
 //! `versus` has a variant for each cluster, and runs several loads on it; see `switching`. All are driven by [`run_all`].
 
@@ -141,32 +141,42 @@ impl Experiment {
         Ok((name, run, outcome))
     }
 
-    /// Runs the variants in interleaved repeats while `wants_more` accepts the latest report, and keeps the page in `out`
-    /// current. `planned` is the expected number of runs.
+    /// Runs the variants in interleaved repeats, and keeps the page in `out` current. After each repeat, `wants_more` gets
+    /// their number so far. `planned` is their final number, if it is known.
     ///
-    /// A sweep has a `parameter`. It skips the remaining runs of a value that fails, and ends after the planned runs.
+    /// A sweep has a `parameter`. It skips the remaining runs of a value that fails.
     pub(super) fn repeat(
         &mut self,
         parameter: Option<&str>,
-        planned: usize,
+        planned: Option<usize>,
         out: &Path,
-        mut wants_more: impl FnMut(&RunReport) -> bool,
+        mut wants_more: impl FnMut(&Self, usize) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
         saved::move_earlier(out, self.variants.iter().map(|variant| variant.session.out()))?;
         let stop = stop::on_signal_or_hangup()?;
 
         let count = self.variants.len();
-        let order = (1..).flat_map(|repeat| interleaved((0..count).collect(), repeat));
-        let mut order = order.take(parameter.map_or(usize::MAX, |_| planned));
+        let mut repeats = 1;
+        let mut order = 0..count;
         let run_next = |this: &mut Self| {
-            let Some(index) = order.find(|index| this.variants[*index].failure.is_none()) else {
-                return Ok(false);
-            };
-            match this.run_variant(index, planned) {
-                Ok(report) => Ok(wants_more(&report)),
-                Err(error) if parameter.is_some() => this.give_up(index, error, &stop).map(|()| true),
-                Err(error) => Err(error),
+            let variants = interleaved((0..count).collect(), repeats);
+            let index = order.by_ref().map(|at| variants[at]).find(|at| this.variants[*at].failure.is_none());
+
+            if let Some(index) = index {
+                match this.run_variant(index, planned.map(|repeats| repeats * count)) {
+                    Err(error) if parameter.is_some() => this.give_up(index, error, &stop)?,
+                    result => result?,
+                }
             }
+            if !order.is_empty() {
+                return Ok(true);
+            }
+
+            let has_variants = this.variants.iter().any(|variant| variant.failure.is_none());
+            let has_more = has_variants && wants_more(this, repeats as usize)?;
+            repeats += 1;
+            order = 0..count;
+            Ok(has_more)
         };
 
         let save = |this: &mut Self, banner: &Banner| match &this.results()?[..] {
@@ -176,15 +186,15 @@ impl Experiment {
         run_all(self, run_next, save)
     }
 
-    fn run_variant(&mut self, index: usize, planned: usize) -> anyhow::Result<RunReport> {
+    fn run_variant(&mut self, index: usize, planned: Option<usize>) -> anyhow::Result<()> {
         let load_options = self.variants[index].load_options.clone();
         let (name, run, outcome) = self.measure(index, &load_options)?;
 
         let id = if self.variants.len() > 1 { format!(" {}", source_id(index)) } else { String::new() };
-        terminal::note(&format!("run {name} of {planned}{id}  {}", line(&run.document)));
+        let of = planned.map(|runs| format!(" of {runs}")).unwrap_or_default();
+        terminal::note(&format!("run {name}{of}{id}  {}", line(&run.document)));
         check_run(&run.document, outcome)
-            .with_context(|| format!("run {name} ({})", self.variants[index].label))?;
-        Ok(run.document)
+            .with_context(|| format!("run {name} ({})", self.variants[index].label))
     }
 
     /// Records the failure of a sweep's value. An interruption makes a run fail too, but it ends the sweep.
@@ -268,7 +278,7 @@ pub(crate) fn write_page(out: &Path, html: String) -> anyhow::Result<()> {
 }
 
 /// Renders the page of a sweep over `parameter`, or else overlays the variants under their labels.
-pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path, banner: &Banner) -> String {
+fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path, banner: &Banner) -> String {
     if let Some(parameter) = parameter {
         return page::sweep(parameter, sets, here, banner);
     }
