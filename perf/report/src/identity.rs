@@ -2,7 +2,7 @@
 
 use crate::run::data::BrokerFacts;
 
-/// The `workload` name of a run without `--name` or `--workload`. Trends and noise floors use the workload name to
+/// The `workload` name of a run without `--name` or `--workload`. Trends use the workload name to
 /// match saved reports.
 pub const DEFAULT_WORKLOAD: &str = "embedded-default";
 

@@ -9,6 +9,7 @@ use load::plan::Pace;
 use report::compare::metric;
 use report::judge::{PAIRS_LIMIT_DEFAULT, PAIRS_PER_ROUND};
 use report::latency::percentile::Percentile;
+use report::run::data::Origin;
 use text::units;
 
 use super::resolve::ResolvedLoad;
@@ -23,12 +24,15 @@ const WINDOW_MIN: Duration = Duration::from_secs(2);
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// Returns the shortest measurement that gives all `loads` twice the samples that their SLOs and the deciding `metrics`
-/// need. Returns `None` if a load needs its usual duration.
+/// need. Returns `None` if a load states its duration, or needs the usual one.
 pub(super) fn short_window(loads: &[ResolvedLoad], metrics: &[String]) -> Option<Duration> {
     let mut window = WINDOW_MIN;
     for load in loads {
         let plan = &load.plan;
-        if !plan.stages.is_empty() || plan.catch_up > 0 || plan.warm_rule.is_some() || load.kill_one {
+        let has_duration =
+            load.settings.iter().any(|it| it.name == "load.duration" && it.origin != Origin::Default);
+        let is_steady = plan.stages.is_empty() && plan.catch_up == 0 && !load.kill_one;
+        if has_duration || !is_steady || plan.warm_rule.is_some() {
             return None;
         }
 
@@ -86,6 +90,7 @@ mod tests {
             ("--rate=50", "p50", None),
             ("--rate=0", "throughput", Some(2)),
             ("--rate=0", "p99.9", None),
+            ("--duration=60s", "p50", None),
             ("--catch-up=1", "p50", None),
         ] {
             let words: Vec<String> = flags.split(' ').map(str::to_owned).collect();

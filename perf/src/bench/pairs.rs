@@ -44,8 +44,8 @@ Add broker-name=NAME to a side to name its running broker in the reports, and
 command-config=FILE to give it its own TLS and SASL settings instead of --command-config and -X.
 A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
-B passes once the runs rule out a loss above --threshold. Unless the workload or a flag sets --duration and
---warmup, a steady load gets runs as short as 2 s, after 1 s of warm-up.
+B passes once the runs rule out a loss above --threshold. Unless the workload or a flag sets the duration,
+a steady load gets runs as short as 2 s, after 1 s of warm-up.
 
 Exit codes: 0 pass · 5 a data check failed · 6 undecided · 10 regression · 99 an SLO was violated";
 

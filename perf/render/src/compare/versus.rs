@@ -279,7 +279,7 @@ mod tests {
         let table = markdown(&document);
         assert!(table.contains(r"| a\|\<b\> |") && table.contains("- *saturated*: "), "{table}");
         for text in [table, results(&document.rows[0])] {
-            assert_eq!(text.matches("a run was saturated").count(), 1, "{text}");
+            assert_eq!(text.matches("a broker was saturated").count(), 1, "{text}");
             assert!(text.contains("(1.92 to 2.02)") && text.contains("lasts up to 14 minutes"), "{text}");
         }
     }

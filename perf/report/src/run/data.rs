@@ -277,7 +277,7 @@ pub enum DurabilityMode {
     },
 }
 
-/// A suffix of the stored durability label, which is used to match saved reports and noise floors. It is stored for
+/// A suffix of the stored durability label, which is used to match saved reports. It is stored for
 /// every broker, although only Ringlog flushes this way.
 const FLUSH_METHOD: &str = " (fdatasync per group)";
 
@@ -297,7 +297,7 @@ pub fn displayed_durability(label: &str) -> &str {
 }
 
 impl DurabilityMode {
-    /// The label that reports and noise floors store.
+    /// The label that reports store.
     pub fn label(&self) -> String {
         match self {
             Self::Flushed { acks } => format!("acks={}, flushed{FLUSH_METHOD}", acks.word()),

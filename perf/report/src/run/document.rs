@@ -317,7 +317,7 @@ impl Transactions {
 /// A durability mode and its human-readable description.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Durability {
-    /// Identifies the mode in comparisons and noise floors.
+    /// Identifies the mode in comparisons.
     pub label: String,
     /// The `mode`, `acks` and mode-specific fields.
     #[serde(flatten)]
