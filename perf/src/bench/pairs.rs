@@ -105,7 +105,7 @@ impl CompareArgs {
 ///
 /// # Errors
 /// If a side is invalid or a run fails.
-pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
+pub(super) fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
     let mut loads = variants(args, known)?;
     super::workload::check_metric_scopes(&args.bench, &args.metric)?;
