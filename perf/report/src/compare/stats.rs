@@ -24,7 +24,7 @@ const STUDENT_T: [f64; 29] = [
 
 /// An interval of pairs excludes "no change" only from this many half-widths on. A live comparison tests several
 /// metrics again and again, and each test is a chance to call identical sides different.
-const CHANGE_MARGIN: f64 = 1.5;
+const CHANGE_MARGIN: f64 = 2.0;
 
 /// Replaces zero, which has no logarithm. It is far below the resolution of every metric.
 const ZERO: f64 = 1e-12;

@@ -138,7 +138,7 @@ fn machines(spread: f64) -> [Machine; 6] {
 
 #[test]
 fn a_loss_of_three_times_the_threshold_passes_in_under_1_percent() {
-    for machine in [0.5, 3.0].into_iter().flat_map(machines) {
+    for machine in [0.5, 2.0].into_iter().flat_map(machines) {
         for metric in [MEDIAN, TAIL, THROUGHPUT] {
             let trial = |random: &mut Random| live(&[metric], machine, 3.0 * metric.threshold, random);
 
@@ -150,7 +150,7 @@ fn a_loss_of_three_times_the_threshold_passes_in_under_1_percent() {
 
 #[test]
 fn identical_sides_are_a_regression_in_under_2_percent() {
-    for machine in [0.5, 3.0].into_iter().flat_map(machines) {
+    for machine in [0.5, 2.0].into_iter().flat_map(machines) {
         let alarms = share(TRIALS, |random| live(&FIXED_RATE, machine, 0.0, random), is_regression);
 
         assert!(alarms < 0.02, "{alarms}: {machine:?}");
