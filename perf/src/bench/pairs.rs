@@ -278,7 +278,7 @@ fn announce(experiment: &Experiment, pairs: Option<u16>, out: &Path) -> anyhow::
         None => format!("; more while undecided, {}", pair_budget::limit_words()),
     };
     terminal::note(&format!("time    about {time}: {first} × each, A B B A …{more}"));
-    terminal::note(&format!("live    {}, after each run", out.join("index.html").display()));
+    terminal::note(&format!("live    {}, updated between runs", out.join("index.html").display()));
     Ok(())
 }
 

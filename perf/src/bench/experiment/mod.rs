@@ -11,6 +11,7 @@ mod warm_up_loads;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
 use deploy::disk_idle::DiskIdleMonitor;
@@ -38,6 +39,10 @@ pub(crate) use variation::{Parameter, core_count, first_cpus};
 /// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
 /// freed.
 pub(super) const DIRTY_MAX: u64 = 16 << 20;
+
+/// After an update of the live page, the next one waits this many times as long as it took. An update reads every run,
+/// so it would otherwise take longer than a short run.
+const PAGE_PAUSE: u32 = 20;
 
 /// The loop of every experiment. `run_next` chooses and measures a run, and returns whether to continue. `save`
 /// writes the results, with the banner for their page, after each run and after a failure. The caller writes the final results.
@@ -179,9 +184,19 @@ impl Experiment {
             Ok(has_more)
         };
 
-        let save = |this: &mut Self, banner: &Banner| match &this.results()?[..] {
-            [] => Ok(()),
-            sets => write_page(out, page_of(parameter, sets, out, banner)),
+        let mut next_page = Instant::now();
+        let save = |this: &mut Self, banner: &Banner| {
+            let began = Instant::now();
+            if matches!(banner, Banner::Running) && began < next_page {
+                return Ok(());
+            }
+
+            let sets = this.results()?;
+            if !sets.is_empty() {
+                write_page(out, page_of(parameter, &sets, out, banner))?;
+            }
+            next_page = Instant::now() + began.elapsed() * PAGE_PAUSE;
+            Ok(())
         };
         run_all(self, run_next, save)
     }
