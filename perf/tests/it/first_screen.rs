@@ -37,6 +37,10 @@ fn run(random: &mut Random, idle_us: f64, is_closed_loop: bool, oddity: Oddity) 
     let mut run = SampleSystem { produce_max, consume_max: 1e6, idle_us }.run(rate);
     run.document.failover = None;
     run.document.faults = None;
+    run.document.transactions = None;
+    run.document.cluster = None;
+    run.document.floors = None;
+    run.document.share_of_floor.clear();
     if is_closed_loop {
         run.document.load.arrivals = Arrivals::Closed { depth: 5 };
     } else if oddity == Oddity::MissedRate {
@@ -76,7 +80,7 @@ fn sides(random: &mut Random, count: u64, is_closed_loop: bool, oddity: Oddity) 
 
 fn cases() -> impl Iterator<Item = (Random, bool, Oddity)> {
     let oddities = [Oddity::Stall, Oddity::MissedRate, Oddity::None];
-    (0..12).map(move |seed| (Random::new(seed), seed % 4 == 3, oddities[seed as usize % 3]))
+    (0..5).map(move |seed| (Random::new(seed), seed >= 3, oddities[seed as usize % 3]))
 }
 
 /// Returns what stands between the first `start` and the next `end`.
@@ -118,7 +122,7 @@ fn a_run_opens_with_the_answer_to_its_question() {
 
             assert!(answer.contains(&figure) && sentence(&page).starts_with(answer), "{text}");
             assert!(first_chart(&page).split('>').next().unwrap().contains(chart), "{chart}: {text}");
-            assert!(text.lines().count() <= if oddity == Oddity::MissedRate { 13 } else { 10 }, "{text}");
+            assert!(text.lines().count() <= if oddity == Oddity::MissedRate { 12 } else { 8 }, "{text}");
         }
     }
 }

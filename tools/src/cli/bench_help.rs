@@ -8,12 +8,12 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "bench",
         "",
-        "brokers command-config workload rate duration record-size partitions broker-hosts hosts slo out",
+        "brokers command-config workload rate duration partitions broker-hosts hosts fault slo out",
     ),
     (
         "bench search",
         "Find the highest rate that meets a latency limit",
-        "slo brokers command-config workload duration record-size partitions broker-hosts hosts tolerance repeats out",
+        "slo brokers command-config workload duration record-size partitions broker-hosts hosts fault tolerance repeats out",
     ),
     (
         "bench curve",
@@ -23,12 +23,12 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "bench compare",
         "Compare two settings, binaries or clusters",
-        "threshold vary metric pairs brokers workload rate duration broker-hosts slo out",
+        "threshold vary metric pairs brokers workload rate duration broker-hosts fault slo markdown out",
     ),
     (
         "bench versus",
         "Start Ringlog and another broker, such as Kafka, and compare them",
-        "quick workload rate duration vary pairs broker-hosts hosts set their-set their-brokers out",
+        "quick workload rate duration vary pairs broker-hosts hosts set their-set fault out",
     ),
     (
         "bench capture",
@@ -56,7 +56,7 @@ const COMMANDS: [(&str, &str, &str); 16] = [
 ];
 
 /// The summary of each option that `-h` shows.
-const OPTIONS: [(&str, &str); 35] = [
+const OPTIONS: [(&str, &str); 34] = [
     ("accept", "Accept the loss in this run"),
     ("all", "Also list the specialized workloads"),
     ("broker-hosts", "Start temporary brokers on these SSH hosts"),
@@ -65,6 +65,7 @@ const OPTIONS: [(&str, &str); 35] = [
     ("data", "Directory on the disk to test"),
     ("duration", "How long to measure, such as 30s"),
     ("exclude", "Topics to leave out"),
+    ("fault", "Fail a broker, such as 'kill@30s,restart@60s'"),
     ("force", "Compare even if machines or loads differ"),
     ("hosts", "Generate the load on these SSH hosts"),
     ("html", "Write the page to this file"),
@@ -83,7 +84,6 @@ const OPTIONS: [(&str, &str); 35] = [
     ("shares", "Rates to try, as shares of the maximum"),
     ("slo", "Limit to enforce, such as 'p99<10ms'"),
     ("stop", "How long to pause the broker"),
-    ("their-brokers", "Running cluster of the other system"),
     ("their-set", "Setting for the other system's brokers"),
     ("threads", "Load generator threads"),
     ("threshold", "Loss that matters, such as 10%"),
@@ -91,7 +91,6 @@ const OPTIONS: [(&str, &str); 35] = [
     ("topic", "Topics to capture: NAME, NAME* or ^REGEX"),
     ("vary", "Run each value of a load option or setting"),
     ("workload", "Built-in workload or workload file"),
-    ("fault", "Fail a broker, such as 'kill@30s,restart@60s'"),
 ];
 
 /// The options that `--help` only names. `ringlog help bench` and the command reference describe them.
@@ -133,7 +132,11 @@ fn shorten(command: Command, path: &str, options: &str) -> Command {
         let summary = OPTIONS.iter().find(|(known, _)| *known == name);
         let (Some(position), Some((_, summary))) = (position, summary) else { return arg.hide(true) };
 
-        let arg = if name.ends_with("hosts") { arg.value_name("HOST,…") } else { arg };
+        let arg = match name.as_str() {
+            "hosts" | "broker-hosts" => arg.value_name("HOST,…"),
+            "threshold" => arg.value_name("PERCENT"),
+            _ => arg,
+        };
         let arg = arg.help(*summary).help_heading(None::<&str>).display_order(position);
         arg.hide_env(true).hide_default_value(true).hide_possible_values(true)
     };

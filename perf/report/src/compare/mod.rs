@@ -130,7 +130,9 @@ pub fn compare_sources(sources: &[Source], options: &CompareOptions) -> anyhow::
                     sentence::pairs_words(&comparison)
                 ));
             }
-            Err(error) if error.is::<CompareError>() => entry.verdict = Some(format!("no verdict: {error}")),
+            Err(error) if error.is::<CompareError>() => {
+                entry.verdict = Some(format!("not comparable: {error}"))
+            }
             Err(error) => return Err(error),
         }
     }

@@ -148,7 +148,7 @@ impl IndexEntry {
             _ if curve.data_check_failed() => ("bad", "DATA CHECK FAILED"),
             RateStatus::Passed => ("plain", "RATE FOUND"),
             RateStatus::Failed => ("bad", "NO RATE FOUND"),
-            RateStatus::NotAssessed => ("warn", "NO VERDICT"),
+            RateStatus::NotAssessed => ("warn", "NOT ASSESSED"),
         };
         let kind = if curve.kind == CurveKind::Search { ReportKind::Search } else { ReportKind::Curve };
         let limit = curve.limits().iter().map(|limit| format!(" · {limit}")).collect::<String>();
@@ -195,7 +195,7 @@ impl IndexEntry {
             Some(exit::DATA_CHECK) => ("bad", "DATA CHECK FAILED"),
             _ if !sweep.failures.is_empty() => ("bad", "VALUE FAILED"),
             Some(exit::SLO) => ("bad", "SLO NOT MET"),
-            Some(exit::INVALID) => ("warn", "NO VERDICT"),
+            Some(exit::INVALID) => ("warn", "UNDECIDED"),
             _ => ("plain", "MEASURED"),
         };
 
