@@ -357,7 +357,7 @@ fn run_with_causes(causes: &[InvalidCause]) -> Run {
 fn a_noisy_run_is_labelled_in_one_line_and_never_called_invalid() {
     let run = run_with_causes(&[InvalidCause::LateSends, InvalidCause::Steal]);
     let (_dir, document, page) = written(&run);
-    assert_eq!((&document["verdict"], run.document.judgement().exit_code), (&Value::from("invalid"), 6));
+    assert_eq!((&document["verdict"], run.document.judgement().exit_code), (&Value::from("invalid"), 0));
 
     let text = summary::summary(&run);
     let sentence = "CPU steal time was 4.5 % and 3.0 % of sends were late, so latencies are upper bounds";
