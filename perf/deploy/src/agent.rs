@@ -100,7 +100,7 @@ impl Agent {
                 self.send(response(()));
             }
             AgentRequest::HasExited => {
-                let has_exited = self.running_broker()?.exit_status().is_some();
+                let has_exited = self.running_broker()?.has_exited()?;
                 self.send(response(has_exited));
             }
             AgentRequest::Stop => {

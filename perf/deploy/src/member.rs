@@ -88,7 +88,7 @@ impl ClusterMember {
 
     pub(crate) fn has_exited(&self, stop: &AtomicBool) -> anyhow::Result<bool> {
         match &self.supervisor {
-            Supervisor::Local(broker) => Ok(lock(broker).exit_status().is_some()),
+            Supervisor::Local(broker) => lock(broker).has_exited(),
             Supervisor::Agent(agent) => agent.call(AgentRequest::HasExited, stop),
         }
     }

@@ -35,7 +35,7 @@ pub(super) enum AgentRequest {
     Start(Box<BrokerLaunch>),
     /// Applies an action to the broker's process. Returns `()`.
     Control(ProcessAction),
-    /// Returns whether the broker's process has exited.
+    /// Returns whether the broker's process has exited. Fails if it crashed during a graceful shutdown.
     HasExited,
     /// Kills the broker and deletes its data. The agent confirms with [`AgentMessage::Stopped`].
     Stop,

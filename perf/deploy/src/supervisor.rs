@@ -39,8 +39,8 @@ pub(super) struct SupervisedBroker {
     current: Option<SupervisedProcess>,
     /// `None` for an attached broker, which stops by itself when this process dies.
     group: Option<ProcessGroup>,
-    /// Whether a failure test has killed or stopped the broker, whose exit is then no error.
-    is_taken_down: bool,
+    /// How a failure test has killed or stopped the broker. Only [`SupervisedBroker::has_exited`] judges that exit.
+    taken_down_by: Option<ProcessAction>,
     // Declared before `scratch`, because NFS cannot delete a directory that holds an open file.
     output: File,
     /// Reads `output` if it is in the scratch directory.
@@ -86,7 +86,7 @@ impl SupervisedBroker {
             frozen: None,
             current: None,
             group,
-            is_taken_down: false,
+            taken_down_by: None,
             output,
             output_reader,
             scratch,
@@ -112,7 +112,7 @@ impl SupervisedBroker {
             match self.exit_status() {
                 None if is_broker || started.elapsed() < timeout => return Ok(None),
                 None => bail!("a prepare step did not finish within {timeout:?}"),
-                Some(_) if self.is_taken_down => return Ok(None),
+                Some(_) if self.taken_down_by.is_some() => return Ok(None),
                 Some(status) if is_broker => bail!("the broker exited with {status}"),
                 Some(status) => ensure!(status.success(), "a prepare step exited with {status}"),
             }
@@ -172,6 +172,19 @@ impl SupervisedBroker {
         Some(ExitStatus::from_raw(raw))
     }
 
+    /// Returns whether the process has exited.
+    ///
+    /// # Errors
+    /// If it crashed during the graceful shutdown of a failure test.
+    pub(super) fn has_exited(&mut self) -> anyhow::Result<bool> {
+        let Some(status) = self.exit_status() else { return Ok(false) };
+        ensure!(
+            self.taken_down_by != Some(ProcessAction::Terminate) || is_clean_stop(status),
+            "the broker did not shut down cleanly: it exited with {status}"
+        );
+        Ok(true)
+    }
+
     /// Returns the ID of the running process.
     pub(super) fn pid(&self) -> Option<u32> {
         self.current.as_ref().map(|process| process.child.id())
@@ -184,12 +197,12 @@ impl SupervisedBroker {
 
         match action {
             ProcessAction::Kill => {
-                self.is_taken_down = true;
+                self.taken_down_by = Some(action);
                 self.send(Signal::KILL);
                 self.frozen = None;
             }
             ProcessAction::Terminate => {
-                self.is_taken_down = true;
+                self.taken_down_by = Some(action);
                 self.terminate();
             }
             ProcessAction::Freeze => {
@@ -202,7 +215,7 @@ impl SupervisedBroker {
             ProcessAction::Start => {
                 ensure!(has_exited, "the broker is still running");
                 self.current = Some(self.spawn(&broker_command(&self.launch))?);
-                self.is_taken_down = false;
+                self.taken_down_by = None;
             }
         }
         Ok(())
@@ -227,7 +240,7 @@ impl SupervisedBroker {
     pub(super) fn await_exit(&mut self, timeout: Duration) -> anyhow::Result<()> {
         let Some(process) = &mut self.current else { return Ok(()) };
         match end_within(&mut process.child, timeout)? {
-            Some(status) if status.success() || self.is_taken_down => Ok(()),
+            Some(status) if status.success() || self.taken_down_by.is_some() => Ok(()),
             Some(status) => bail!("the broker exited with {status}"),
             None => bail!("the broker did not stop within {timeout:?} and was killed"),
         }
@@ -252,6 +265,12 @@ impl Drop for SupervisedBroker {
             let _ = fs::remove_dir_all(self.scratch.path().join(name));
         }
     }
+}
+
+/// Whether a process ended as SIGTERM asks. A JVM or a shell exits with 128 plus the signal's number.
+fn is_clean_stop(status: ExitStatus) -> bool {
+    let term = Signal::TERM.as_raw();
+    status.success() || status.code() == Some(128 + term) || status.signal() == Some(term)
 }
 
 fn broker_command(launch: &BrokerLaunch) -> Vec<String> {
@@ -429,5 +448,12 @@ mod tests {
             ..BrokerLaunch::default()
         };
         assert!(SupervisedBroker::new(launch, None).unwrap_err().is::<PreconditionError>());
+    }
+
+    #[test]
+    fn a_crash_is_no_clean_stop() {
+        let is_clean = |raw| is_clean_stop(ExitStatus::from_raw(raw));
+        assert_eq!([0, 143 << 8, 15].map(is_clean), [true; 3]);
+        assert_eq!([1 << 8, 101 << 8, 6, 9].map(is_clean), [false; 4]);
     }
 }
