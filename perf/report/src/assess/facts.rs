@@ -64,7 +64,9 @@ impl RunReport {
             load,
             has_end_to_end: self.end_to_end_us.is_some_and(|latency| latency.p99.is_some()),
             drains: self.drain.is_some(),
-            has_timed_faults: self.has_timed_faults(),
+            // Reports of 0.3.0 have commands but no pause.
+            has_timed_faults: self.has_timed_faults()
+                && self.faults.as_ref().is_some_and(|faults| faults.pause_ms.is_some()),
             conditions: conditions
                 .into_iter()
                 .filter_map(|(reason, applies)| applies.then_some(reason))

@@ -46,7 +46,7 @@ impl RunReport {
             // A broker that was stopped leaves the ISR at any rate.
             (
                 Replication,
-                self.lagging_replicas().filter(|_| self.failover.is_none() && self.faults.is_none()),
+                self.lagging_replicas().filter(|_| self.failover.is_none() && !self.has_timed_faults()),
             ),
             (Unknown, queue.or_else(|| self.shortfall_from_kill()).or_else(|| self.deferred_work())),
         ];

@@ -134,7 +134,7 @@ impl RunReport {
         // Records also wait for a commit or a new leader.
         let has_other_cause = self.load.transaction.is_some()
             || self.failover.is_some()
-            || self.faults.is_some()
+            || self.has_timed_faults()
             || self.generator.bottleneck;
         if has_other_cause || !self.validity.kept_up() {
             return None;

@@ -166,7 +166,7 @@ pub struct VerdictOptions {
 /// Compares two sides, pairing their runs in chronological order.
 pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDocument {
     let pairs = pairs(a, b);
-    let metrics = compare_metrics(&pairs, &choices);
+    let (metrics, gaps) = compare_metrics(&pairs, &choices);
 
     let failure = CandidateFailure::of(a, b, pairs.len());
     let finding_of = |name: &String| {
@@ -185,7 +185,7 @@ pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDoc
         interleaved: is_interleaved(&pairs),
         finding,
         failure,
-        warnings: warnings(a, b, pairs.len(), &metrics, &choices),
+        warnings: warnings(a, b, pairs.len(), &metrics, gaps, &choices),
         differences: comparability::differences(&a.runs, &b.runs),
         a: side(a),
         b: side(b),
@@ -209,31 +209,51 @@ fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
     a.runs.len().min(b.runs.len()) >= PAIRS_MIN
 }
 
-fn compare_metrics(pairs: &[(&Run, &Run)], choices: &VerdictOptions) -> Vec<MetricComparison> {
+/// Returns the rows, and a warning for each deciding metric or recovery time that some runs lack.
+fn compare_metrics(pairs: &[(&Run, &Run)], choices: &VerdictOptions) -> (Vec<MetricComparison>, Vec<String>) {
     let primary = &choices.primary;
     let reports: Vec<_> = pairs
         .iter()
         .map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document), run.document.facts())))
         .collect();
 
-    let rows = metric::including(primary).into_iter().filter_map(|(name, spec)| {
+    let mut rows = Vec::new();
+    let mut gaps = Vec::new();
+    for (name, spec) in metric::including(primary) {
         let latency = LatencyMetric::parse(&name);
         let figure = |(run, json, facts): &(&Run, Value, RunFacts)| {
-            let value = spec.of(json).or_else(|| latency?.value(&run.latency))?;
-            Some(Figure::of(
-                facts,
-                &run.document.measurement(&spec.path, Some(value), spec.scale, Some(&run.latency)),
-            ))
+            let value = spec.of(json).or_else(|| latency?.value(&run.latency));
+            Figure::of(facts, &run.document.measurement(&spec.path, value, spec.scale, Some(&run.latency)))
         };
-        let figures: Vec<_> = reports.iter().filter_map(|[a, b]| figure(a).zip(figure(b))).collect();
+        let figures: Vec<_> = reports.iter().map(|[a, b]| (figure(a), figure(b))).collect();
 
-        let compared = MetricComparison::change(&name, &spec, &figures, choices.thresholds.of(&spec.path))?;
-        Some(MetricComparison { primary: primary.contains(&name), ..compared })
-    });
+        let is_primary = primary.contains(&name);
+        if is_primary || spec.path.ends_with("recovery_s") {
+            gaps.extend(missing_values(&spec.label, &figures));
+        }
+        if let Some(row) = MetricComparison::change(&name, &spec, &figures, choices.thresholds.of(&spec.path))
+        {
+            rows.push(MetricComparison { primary: is_primary, ..row });
+        }
+    }
 
-    let mut rows: Vec<MetricComparison> = rows.collect();
     rows.sort_by_key(|row| primary.iter().position(|name| *name == row.metric).unwrap_or(primary.len()));
-    rows
+    (rows, gaps)
+}
+
+/// Counts each side's runs without a value, unless all runs or none have one.
+fn missing_values(label: &str, figures: &[(Figure, Figure)]) -> Option<String> {
+    let pairs = figures.len();
+    let in_a = figures.iter().filter(|(a, _)| a.value.is_none()).count();
+    let in_b = figures.iter().filter(|(_, b)| b.value.is_none()).count();
+    let missing = figures.iter().filter(|(a, b)| a.value.is_none() || b.value.is_none()).count();
+
+    (missing > 0 && in_a + in_b < 2 * pairs).then(|| {
+        format!(
+            "{label}: {missing} of {pairs} pairs lack this metric or have too few samples (runs without a value: \
+             {in_a} of A, {in_b} of B)"
+        )
+    })
 }
 
 /// Combines the findings of the deciding metrics with the candidate's failure.
@@ -265,6 +285,7 @@ fn warnings(
     b: &RunSet,
     pairs: usize,
     metrics: &[MetricComparison],
+    gaps: Vec<String>,
     choices: &VerdictOptions,
 ) -> Vec<String> {
     let mut out = choices.warnings.clone();
@@ -280,13 +301,7 @@ fn warnings(
         out.push("pairs with a partial run are excluded".to_string());
     }
 
-    for row in metrics.iter().filter(|row| row.primary && row.comparison.pairs < pairs) {
-        let missing = pairs - row.comparison.pairs;
-        out.push(format!(
-            "{}: {missing} of {pairs} pairs lack this metric or have too few samples",
-            row.label
-        ));
-    }
+    out.extend(gaps);
     for name in choices.primary.iter().filter(|name| metrics.iter().all(|row| row.metric != **name)) {
         out.push(format!("{name} was not measured on both sides"));
     }

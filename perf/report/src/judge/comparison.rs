@@ -32,14 +32,19 @@ pub fn compare_figures(
     let values: Vec<_> =
         pairs.iter().map(|(baseline, candidate)| (value(baseline), value(candidate))).collect();
     let ratio = stats::pairs(&values);
+    let measured = rule::decide(&ratio, better, threshold);
 
-    let no_verdict =
-        [Reason::ColdJvm, Reason::GeneratorLimited].into_iter().find(|reason| qualifies(pairs, *reason));
+    // The missing value may be the worst, so the other pairs can show a loss but cannot rule one out.
+    let may_hide_loss = measured != Finding::Regression
+        && pairs.iter().any(|(baseline, candidate)| baseline.value.is_some() && candidate.value.is_none());
+    let no_verdict = [Reason::ColdJvm, Reason::GeneratorLimited]
+        .into_iter()
+        .find(|reason| qualifies(pairs, *reason))
+        .or(may_hide_loss.then_some(Reason::MissingValue));
     let reasons = pairs.iter().flat_map(|(baseline, candidate)| baseline.reasons.union(&candidate.reasons));
     let not_comparable = reasons.copied().filter(|reason| qualifies(pairs, *reason)).min();
 
-    let finding =
-        if no_verdict.is_some() { Finding::Undecided } else { rule::decide(&ratio, better, threshold) };
+    let finding = if no_verdict.is_some() { Finding::Undecided } else { measured };
     let awaits_pairs = finding == Finding::Undecided && no_verdict.is_none();
     let more_pairs = if awaits_pairs { rule::more_pairs(&values, better, threshold) } else { None };
 

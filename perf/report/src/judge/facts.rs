@@ -30,6 +30,8 @@ pub enum Reason {
     ColdJvm,
     /// The load generator was the bottleneck.
     GeneratorLimited,
+    /// A run of the candidate lacks a value that its baseline has, for example because it never recovered.
+    MissingValue,
 }
 
 impl Reason {
@@ -47,6 +49,7 @@ impl Reason {
             Reason::Invalid => "too many runs were invalid",
             Reason::ColdJvm => "a JVM was still warming up",
             Reason::GeneratorLimited => "the load generator was the bottleneck",
+            Reason::MissingValue => "a run of the candidate has no value",
         }
     }
 }
@@ -94,7 +97,7 @@ pub struct RunFacts {
     pub has_end_to_end: bool,
     /// Whether consumers drained a backlog during the run.
     pub drains: bool,
-    /// Whether faults were injected during the measurement.
+    /// Whether faults were injected during the measurement, and their effect was measured.
     pub has_timed_faults: bool,
     /// The conditions of the whole run. Each qualifies only some kinds of figures.
     pub conditions: BTreeSet<Reason>,
@@ -128,17 +131,18 @@ pub fn deciding_metrics(sides: &[Vec<RunFacts>]) -> Vec<&'static str> {
         return vec!["throughput_read"];
     }
 
-    // The percentiles of a whole run depend on how much of it the outage took.
-    if all(&|run| run.has_timed_faults) {
-        return vec!["pause", "degraded_p99"];
-    }
-
     // Faster producers are no gain if the consumers do not read their records.
     let consumers_lag = any(&|run| run.has(Reason::ConsumersBehind));
     let delivered = if consumers_lag { "throughput_read" } else { "throughput" };
+    let is_open_loop = !any(&|run| run.load == LoadShape::ClosedLoop);
+
+    // The percentiles of a whole run depend on how much of it the outage took.
+    if all(&|run| run.has_timed_faults) {
+        return vec!["pause", if is_open_loop { "degraded_p99" } else { delivered }];
+    }
+
     let is_rate_fixed =
         all(&|run| run.load == LoadShape::FixedRate && !run.has(Reason::MissedRate)) && !consumers_lag;
-    let is_open_loop = !any(&|run| run.load == LoadShape::ClosedLoop);
     let has_end_to_end = is_open_loop && all(&|run| run.has_end_to_end);
 
     let metrics = [

@@ -189,3 +189,28 @@ fn one_odd_run_does_not_change_the_deciding_metrics() {
         }
     }
 }
+
+#[test]
+fn a_candidate_that_lacks_a_value_never_passes() {
+    let judged = |candidate: f64, last: [Option<f64>; 2]| {
+        let sample = |value| Sample(RunFacts::default(), Measurement::at("faults.recovery_s", value, 1.0));
+        let mut pairs = vec![[Some(4.0), Some(candidate)].map(sample); PAIRS_MIN];
+        pairs.push(last.map(sample));
+
+        let found = compare(&pairs, BetterDirection::Lower);
+        (found.finding, found.no_verdict)
+    };
+
+    assert_eq!(judged(4.0, [Some(4.0), None]), (Finding::Undecided, Some(Reason::MissingValue)));
+    assert_eq!(judged(1.0, [Some(4.0), None]), (Finding::Undecided, Some(Reason::MissingValue)));
+    assert_eq!(judged(9.0, [Some(4.0), None]), (Finding::Regression, None));
+    assert_eq!(judged(1.0, [None, Some(1.0)]), (Finding::Improvement, None));
+}
+
+#[test]
+fn throughput_also_decides_a_closed_loop_with_faults() {
+    let deciding = |load| deciding_metrics(&[vec![RunFacts { has_timed_faults: true, ..run(load, &[]) }]]);
+
+    assert_eq!(deciding(LoadShape::FixedRate), ["pause", "degraded_p99"]);
+    assert_eq!(deciding(LoadShape::ClosedLoop), ["pause", "throughput"]);
+}

@@ -21,6 +21,12 @@ type Mark = (&'static str, MarkedBy, &'static str);
 const SATURATED: &str = "saturated";
 const BACKLOG: &str = "growing backlog";
 
+/// The only mark that depends on the figure, with its explanation.
+const NO_VALUE: (&str, &str) = (
+    "no value",
+    "The figure omits runs that lack it, for example because they never recovered or were not fully checked.",
+);
+
 const MARKS: [Mark; 21] = [
     (FAILED, MarkedBy::Condition(|slot| slot.verdict == FAILED), "The run has no result."),
     (
@@ -147,6 +153,13 @@ pub fn of(runs: &[&SlotDocument], is_latency: bool) -> Vec<String> {
     MARKS.iter().filter_map(mark).collect()
 }
 
+/// Returns the mark for runs that have a result but lack the figure `name`.
+pub(super) fn without_value(runs: &[&SlotDocument], name: &str) -> Option<String> {
+    let finished = runs.iter().filter(|slot| slot.verdict != FAILED);
+    let count = finished.filter(|slot| slot.values.get(name).copied().flatten().is_none()).count();
+    (count > 0).then(|| format!("{} in {count} of {}", NO_VALUE.0, runs.len()))
+}
+
 fn backlog_duration(runs: &[&SlotDocument]) -> String {
     match runs.iter().filter_map(|slot| slot.conditions.backlog?.limit_in_s).min() {
         None => String::new(),
@@ -157,6 +170,6 @@ fn backlog_duration(runs: &[&SlotDocument]) -> String {
 
 /// Returns each kind of mark among `used` once, with its explanation.
 pub fn legend(used: &[&str]) -> Vec<(&'static str, &'static str)> {
-    let is_used = |(text, ..): &&Mark| used.iter().any(|mark| mark.starts_with(text));
-    MARKS.iter().filter(is_used).map(|&(text, _, meaning)| (text, meaning)).collect()
+    let all = MARKS.iter().map(|&(text, _, meaning)| (text, meaning)).chain([NO_VALUE]);
+    all.filter(|(text, _)| used.iter().any(|mark| mark.starts_with(*text))).collect()
 }

@@ -32,7 +32,12 @@ pub fn result(
         let mut values: Vec<f64> = runs.iter().filter_map(|slot| of(slot)).collect();
         values.sort_by(f64::total_cmp);
         let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
-        RunsSummary { range, marks: marks::of(&runs, is_latency) }
+
+        let mut marks = marks::of(&runs, is_latency);
+        if slots.iter().any(|slot| of(slot).is_some()) {
+            marks.extend(marks::without_value(&runs, name));
+        }
+        RunsSummary { range, marks }
     };
 
     let figures: Vec<(Figure, Figure)> = pairs(slots)
