@@ -9,7 +9,7 @@ use super::event_loop::EventLoop;
 use super::provision::CurrentTopics;
 
 /// The run ends when no broker has responded for this long.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 impl EventLoop<'_> {
     /// Whether clients are waiting for a leader or a connection.

@@ -152,6 +152,7 @@ mod workers;
 use client::ClientError;
 use wire::{ApiKey, DecodeError, ErrorCode};
 
+pub use failover::SILENCE_MAX;
 pub use launch::{run, run_tracking_topic};
 pub use outcome::{Failover, MergeError, Outcome, PartialRun, merge};
 pub use prepare::CALIBRATION;

@@ -31,8 +31,7 @@ pub(super) fn short_window(loads: &[ResolvedLoad], metrics: &[String]) -> Option
         let plan = &load.plan;
         let has_duration =
             load.settings.iter().any(|it| it.name == "load.duration" && it.origin != Origin::Default);
-        let is_steady =
-            plan.stages.is_empty() && plan.catch_up == 0 && load.faults.default_duration().is_none();
+        let is_steady = plan.stages.is_empty() && plan.catch_up == 0 && !load.faults.has_steps();
         if has_duration || !is_steady || plan.warm_rule.is_some() {
             return None;
         }

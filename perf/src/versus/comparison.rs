@@ -69,6 +69,8 @@ impl ComparisonPlan {
                 let mut resolved = resolver.resolve(&row).with_context(|| format!("row {}", row.name))?;
                 if row.is_user_workload {
                     resolved.row.figures = workload_rows::figures(&resolved.ours);
+                } else if resolved.ours.faults.list.has_timed() {
+                    workload_rows::lead_with_fault_figures(&mut resolved.row);
                 }
                 // A workload's two rows become the same if the command line sets their durability.
                 if rows.iter().all(|other| other.row.name != row.name) {
@@ -77,6 +79,9 @@ impl ComparisonPlan {
             }
         }
 
+        if rows.iter().any(|resolved| resolved.ours.faults.list.has_timed()) {
+            workload_rows::add_built_in_figures(suite)?;
+        }
         for resolved in rows.iter_mut().filter(|resolved| resolved.row.is_user_workload) {
             for (name, figure) in workload_rows::group_figures(&resolved.ours.plan) {
                 resolved.row.figures.push(name.clone());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use report::RunReport;
 use report::compare::threshold::Thresholds;
+use report::run::data::CheckVerdict;
 use report::versus::document::{ResultDocument, SlotDocument};
 use report::versus::result::result;
 use serde_json::json;
@@ -19,7 +20,13 @@ pub(super) fn values(
     footprint: Option<Footprint>,
 ) -> BTreeMap<String, Option<f64>> {
     // A suite names each figure by its path in the JSON form of the report, or among these derived values.
-    let saved = json!(report);
+    let mut saved = json!(report);
+    if report.check.verdict == CheckVerdict::NotChecked {
+        // These zeros would claim more than the check has shown.
+        for count in ["lost", "duplicate"] {
+            saved["check"][count] = serde_json::Value::Null;
+        }
+    }
     let derived = json!({
         "throughput_delivered": { "mb_per_s": delivered_mb_per_s(report) },
         "broker": { "cpu_seconds": remote_cpu_seconds(report) },
@@ -253,5 +260,17 @@ mod tests {
         let results = results(&suite(), &["p99".to_string()], &slots, &Thresholds::default());
         assert_eq!((results[0].times_better.pairs, results[0].times_better.left_out), (1, 1));
         assert_eq!(results[0].theirs, Some(2.0));
+        assert_eq!(results[0].theirs_runs.marks, ["no value in 1 of 2"]);
+    }
+
+    #[test]
+    fn an_incomplete_data_check_counts_no_lost_or_duplicated_records() {
+        let suite = Suite::read_with(env!("CARGO_MANIFEST_DIR").as_ref(), None).unwrap();
+        for (verdict, count) in [(CheckVerdict::Passed, Some(0.0)), (CheckVerdict::NotChecked, None)] {
+            let mut report = sample::run(7).document;
+            report.check.verdict = verdict;
+            let found = values(&suite, &["lost".to_string(), "duplicated".to_string()], &report, None);
+            assert_eq!([found["lost"], found["duplicated"]], [count; 2]);
+        }
     }
 }

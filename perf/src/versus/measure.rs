@@ -27,6 +27,7 @@ use super::variants::{self, BYTES_MIN, BrokerHosts, VariantIndex, copies_per_dis
 use crate::bench::disk;
 use crate::bench::experiment::Experiment;
 use crate::bench::experiment::warm_up::measured_window;
+use crate::bench::faults::request_timeout_setting;
 
 /// Maximum number of attempts for a run that produces no complete report.
 const TRIES_MAX: u32 = 2;
@@ -157,9 +158,13 @@ impl<'a> VersusExperiment<'a> {
 
         let cluster = self.experiment.cluster(index);
         let mut about = cluster.map_or(&system.definition.about, |cluster| &cluster.about).clone();
-        if let Some(cluster) = cluster.filter(|_| self.plan.loads().any(|load| load.faults.list.has_timed()))
-        {
-            about = format!("{about}; failover timeouts: {}", cluster.failover_settings.join(", "));
+        let faulted =
+            self.plan.loads().filter(|load| load.cluster.system == side && load.faults.list.has_timed());
+        let request_timeouts: BTreeSet<_> = faulted.map(|load| load.plan.limits.request_timeout).collect();
+        if let Some(cluster) = cluster.filter(|_| !request_timeouts.is_empty()) {
+            let mut timeouts = cluster.failover_settings.clone();
+            timeouts.extend(request_timeouts.into_iter().map(request_timeout_setting));
+            about = format!("{about}; failover timeouts: {}", timeouts.join(", "));
         }
 
         let document = BrokerDocument {

@@ -41,11 +41,7 @@ pub(super) fn replace_rows(
     workloads: &[String],
     peer: &BrokerDefinition,
 ) -> anyhow::Result<()> {
-    // A user's lab need not define the figures that `figures` chooses.
-    let built_in: Suite = toml::from_str(include_str!("../../versus.toml"))?;
-    for (name, figure) in built_in.figure {
-        suite.figure.entry(name).or_insert(figure);
-    }
+    add_built_in_figures(suite)?;
     let modes =
         [("flushed", peer.mode("flushed")), ("default", peer.mode.first().filter(|mode| !mode.flushed))];
     suite.row.clear();
@@ -72,6 +68,21 @@ pub(super) fn replace_rows(
         }
     }
     Ok(())
+}
+
+/// Defines the figures that this module chooses, which a user's lab need not define.
+pub(super) fn add_built_in_figures(suite: &mut Suite) -> anyhow::Result<()> {
+    let built_in: Suite = toml::from_str(include_str!("../../versus.toml"))?;
+    for (name, figure) in built_in.figure {
+        suite.figure.entry(name).or_insert(figure);
+    }
+    Ok(())
+}
+
+/// Puts the figures of a failure test before those that a suite lists for its row.
+pub(super) fn lead_with_fault_figures(row: &mut Row) {
+    row.figures.retain(|name| !FAULT_FIGURES.contains(&name.as_str()));
+    row.figures = [texts(FAULT_FIGURES), std::mem::take(&mut row.figures)].concat();
 }
 
 /// Makes both systems flush, or neither, in the row of a workload.
@@ -195,5 +206,12 @@ mod tests {
         let plan = ComparisonPlan::parse("kafka --broker-cores 2-5 -- --linger 7ms").unwrap();
         assert_eq!(setup(&plan.rows[0], &plan.args), "each system has 1 broker on 4 CPUs · linger 7ms");
         assert_eq!(plan.rows[0].ours.run.options.threads, "auto".parse().ok());
+    }
+
+    #[test]
+    fn a_suite_row_with_a_fault_leads_with_the_pause() {
+        let plan = ComparisonPlan::parse("kafka --quick --fault kill@3s,restart@5s").unwrap();
+        let figures = &plan.rows[0].row.figures;
+        assert!(figures[0] == "pause" && figures.len() > FAULT_FIGURES.len(), "{figures:?}");
     }
 }

@@ -87,11 +87,22 @@ fn isr_recovery_s(faults: &Faults, readings: &[ReplicaPoint]) -> Option<f64> {
     let mut longest =
         steps.iter().filter(|step| is_rolling(step)).filter_map(|step| step.took_s).fold(0.0, f64::max);
 
+    let is_repair =
+        |step: &FaultCommand| matches!(step.action, Some(FaultAction::Restart | FaultAction::Resume));
+    let mut last_full_s = 0.0;
     for pair in readings.windows(2) {
-        if pair[0].under_replicated == 0 || pair[1].under_replicated > 0 {
+        if pair[0].under_replicated == 0 {
+            last_full_s = pair[0].at_s;
             continue;
         }
-        let cause = steps.iter().rfind(|step| step.started_s.is_some_and(|at_s| at_s < pair[1].at_s));
+        if pair[1].under_replicated > 0 {
+            continue;
+        }
+
+        // If faults overlap, the broker that returned first may be the last to catch up.
+        let earlier = || steps.iter().filter(|step| step.started_s.is_some_and(|at_s| at_s < pair[1].at_s));
+        let first_repair = earlier().find(|step| is_repair(step) && step.started_s >= Some(last_full_s));
+        let cause = first_repair.or_else(|| earlier().next_back());
         if let Some(started_s) = cause.filter(|step| !is_rolling(step)).and_then(|step| step.started_s) {
             longest = longest.max(pair[1].at_s - started_s);
         }
@@ -176,5 +187,12 @@ mod tests {
                 "{fault} {latency}"
             );
         }
+    }
+
+    #[test]
+    fn the_isr_time_counts_from_the_first_repair_since_the_isrs_were_full() {
+        let overlapping = measured("kill@2s,kill@3s,restart@5s,restart@8s", "..PPPPPPP...", "..uuuuuuu...");
+        let separate = measured("kill@2s,restart@3s,kill@6s,restart@8s", "..P...P.....", "..uu..uuuu..");
+        assert_eq!([overlapping.isr_recovery_s, separate.isr_recovery_s], [Some(4.75), Some(2.75)]);
     }
 }

@@ -53,6 +53,11 @@ impl InjectorState {
     }
 }
 
+/// Formats the producers' request timeout like the brokers' settings that decide a failover.
+pub(crate) fn request_timeout_setting(timeout: Duration) -> String {
+    format!("request.timeout.ms={}", timeout.as_millis())
+}
+
 impl<'a> FaultInjector<'a> {
     /// Creates a log file in `dir` for each command. `down` is the broker that is already down.
     pub(in crate::bench) fn new(
@@ -208,8 +213,7 @@ impl<'a> FaultInjector<'a> {
     /// Adds `faults` and their figures to a report that has the load's results and the ISR readings.
     pub(in crate::bench) fn annotate(&self, faults: Faults, report: &mut RunReport, intervals: &[Interval]) {
         let mut timeouts = self.cluster.map_or_else(Vec::new, |cluster| cluster.failover_settings.clone());
-        let request_timeout = self.plan.limits.request_timeout.as_millis();
-        timeouts.push(format!("request.timeout.ms={request_timeout}"));
+        timeouts.push(request_timeout_setting(self.plan.limits.request_timeout));
 
         figures::add(Faults { timeouts, ..faults }, report, intervals);
     }

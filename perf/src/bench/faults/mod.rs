@@ -37,6 +37,7 @@ use super::resolve::ResolvedLoad;
 use brokers::BrokerControl;
 pub use command::ScheduledCommand;
 pub(super) use injector::FaultInjector;
+pub(crate) use injector::request_timeout_setting;
 pub use list::FaultList;
 pub(super) use list::Victim;
 pub use schedule::FaultSchedule;
@@ -51,6 +52,20 @@ pub(super) fn check_slos(load: &ResolvedLoad) -> Result<(), UsageError> {
         return Err(UsageError::new(
             "a limit on faults needs --at TIME=COMMAND, which a report's repeat command omits, or --fault",
         ));
+    }
+
+    let limits = |path: &str| load.slos.iter().any(|slo| slo.path() == path);
+    if limits("faults.recovery_s") && !load.faults.has_steps() {
+        return Err(UsageError::new(
+            "a limit on recovery_time needs a fault during the measurement, such as --fault kill@30s",
+        ));
+    }
+    if limits("faults.isr_recovery_s") && load.faults.left_down() > 0 {
+        return Err(UsageError::new(format!(
+            "a limit on isr_recovery_time needs every broker to return, but --fault {} leaves a broker down; repair \
+             each fault, as in kill@30s,restart@60s",
+            load.faults.list
+        )));
     }
     Ok(())
 }

@@ -16,6 +16,9 @@ const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// The maximum number of steps in one run. It is limited because each step needs two sets of histograms.
 const STEPS_MAX: usize = 64;
 
+/// The longest time for which all brokers may be down. The rest of the load's patience is for a broker's start.
+const FULL_OUTAGE_MAX: Duration = load::SILENCE_MAX.saturating_sub(Duration::from_secs(10));
+
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// Something that happens during the measurement.
@@ -61,12 +64,31 @@ impl FaultSchedule {
         self.list.0.iter().find(|fault| fault.action == FaultAction::Down).map(|fault| fault.victim())
     }
 
-    /// Returns the length of a measurement that ends [`RECOVERY_TIME`] after its last step, if it has steps.
-    pub(crate) fn default_duration(&self) -> Option<Duration> {
-        let timed = self.list.0.iter().filter(|fault| fault.action != FaultAction::Down);
-        let ends = timed.map(|fault| {
+    /// Returns whether a fault or command is scheduled during the measurement.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.list.has_timed() || !self.commands.is_empty()
+    }
+
+    /// Returns the number of brokers that are still down at the end.
+    pub(super) fn left_down(&self) -> usize {
+        let faults = &self.list.0;
+        let repairs = faults.iter().filter(|fault| fault.repairs.is_some()).count();
+        faults.iter().filter(|fault| fault.action.takes_broker_down()).count() - repairs
+    }
+
+    /// Returns the length of a measurement that ends [`RECOVERY_TIME`] after its last step, if it has steps. Producers
+    /// leave a broker that stays frozen only after `request_timeout`, so its recovery begins that much later.
+    pub(crate) fn default_duration(&self, request_timeout: Duration) -> Option<Duration> {
+        let faults = &self.list.0;
+        let timed = faults.iter().enumerate().filter(|(_, fault)| fault.action != FaultAction::Down);
+        let ends = timed.map(|(index, fault)| {
             let turns = if fault.action == FaultAction::RollingRestart { self.brokers } else { 1 };
-            let length = RECOVERY_TIME.saturating_mul(u32::try_from(turns).unwrap_or(u32::MAX));
+            let mut length = RECOVERY_TIME.saturating_mul(u32::try_from(turns).unwrap_or(u32::MAX));
+            if fault.action == FaultAction::Freeze && faults.iter().all(|other| other.repairs != Some(index))
+            {
+                length = length.saturating_add(request_timeout);
+            }
+
             // A fault without a time is halfway through.
             fault.at.unwrap_or(length).saturating_add(length)
         });
@@ -130,7 +152,8 @@ impl FaultSchedule {
                 return Err(UsageError::new(reason));
             }
         }
-        self.check_outages(plan, settings)
+        self.check_full_outages()?;
+        self.check_lasting_outage(plan, settings)
     }
 
     fn check_times(&self, plan: &Plan) -> Result<(), UsageError> {
@@ -153,9 +176,10 @@ impl FaultSchedule {
         Ok(())
     }
 
-    /// An outage that is repaired may stop all writes. One that lasts would leave records that cannot be checked.
-    fn check_outages(&self, plan: &Plan, settings: &[String]) -> Result<(), UsageError> {
+    /// The load ends with an error if no broker responds for too long.
+    fn check_full_outages(&self) -> Result<(), UsageError> {
         let mut down = 0;
+        let mut all_down_since: Option<Duration> = None;
         for fault in &self.list.0 {
             down += usize::from(fault.action.takes_broker_down());
             down -= usize::from(fault.repairs.is_some());
@@ -164,7 +188,27 @@ impl FaultSchedule {
                     "--fault {fault}: every broker is already down by then"
                 )));
             }
+
+            let at = fault.at.unwrap_or_default();
+            if let Some(since) = all_down_since
+                && at.saturating_sub(since) > FULL_OUTAGE_MAX
+            {
+                return Err(UsageError::new(format!(
+                    "--fault {} leaves no broker running for {}, and the limit is {}; use --nodes 3 and keep one \
+                     running, or repair a broker sooner",
+                    self.list,
+                    DurationArg(at - since),
+                    DurationArg(FULL_OUTAGE_MAX),
+                )));
+            }
+            all_down_since = (down == self.brokers).then_some(at);
         }
+        Ok(())
+    }
+
+    /// An outage that is repaired may stop all writes. One that lasts would leave records that cannot be checked.
+    fn check_lasting_outage(&self, plan: &Plan, settings: &[String]) -> Result<(), UsageError> {
+        let down = self.left_down();
         if down == 0 {
             return Ok(());
         }
@@ -217,6 +261,9 @@ mod tests {
             ("", "fault = 'kill@5s'", 35, &[5]),
             ("--fault none", "fault = 'kill@5s'", 30, &[]),
             ("--fault down", "", 30, &[]),
+            ("--fault freeze@30s", "", 90, &[30]),
+            ("--fault freeze@30s --request-timeout 5s", "", 65, &[30]),
+            ("--fault freeze@30s,resume@35s", "", 65, &[30, 35]),
             ("--kill-one", "fault = 'stop@1s'", 60, &[30]),
             ("--duration 8s", "kill-one = true", 8, &[4]),
             ("--kill-one false", "kill-one = true", 30, &[]),
@@ -249,7 +296,7 @@ mod tests {
             StepKind::Command("false".to_owned()),
         ];
         assert_eq!(kinds, expected);
-        assert_eq!(faults.default_duration(), Some(Duration::from_secs(39)));
+        assert_eq!(faults.default_duration(Duration::from_secs(5)), Some(Duration::from_secs(39)));
     }
 
     #[test]
@@ -265,6 +312,7 @@ mod tests {
             "--nodes 3 --fault kill@1s,kill@2s,restart@3s",
             "--fault kill@1s,restart@2s",
             "--fault rolling-restart",
+            "--nodes 3 --fault kill@30s,restart@60s",
         ] {
             assert_eq!(check(flags, Some(&[])), Ok(()), "{flags}");
         }
@@ -276,6 +324,7 @@ mod tests {
             ("--nodes 3 --kill-one --mode fetch-hot", "--mode both"),
             ("--fault down", "at least 3 brokers"),
             ("--kill-one", "at least 3 brokers"),
+            ("--fault kill@30s,restart@60s", "use --nodes 3"),
             ("--fault kill@1s,kill@2s,restart@3s,restart@4s", "already down"),
             ("--nodes 3 --fault down,kill@3s", "at least 5 brokers"),
             ("--nodes 3 --fault down --replication-factor 1", "factor of at least 2"),
@@ -286,5 +335,31 @@ mod tests {
 
         assert!(check("--nodes 3 --fault down", Some(&["min.insync.replicas=3".to_owned()])).is_err());
         assert!(check("--fault kill@1s,restart@2s", None).is_err_and(|error| error.contains("--at")));
+    }
+
+    #[test]
+    fn every_load_with_a_timed_fault_gets_keys_unless_they_are_given() {
+        for (flags, workload, keys) in [
+            ("--kill-one --rate 100 --batch-records 10", "", 10_000),
+            ("--kill-one", "[[topic-profile]]\nweight = 1", 10_000),
+            ("--kill-one --keys 0", "", 0),
+            ("--fault down", "", 0),
+        ] {
+            assert_eq!(resolved(&format!("--nodes 3 {flags}"), workload).plan.keys, keys, "{flags}");
+        }
+    }
+
+    #[test]
+    fn a_limit_on_a_recovery_that_cannot_happen_is_refused() {
+        for (fault, metric, is_accepted) in [
+            ("down", "recovery_time", false),
+            ("down", "degraded_p99", true),
+            ("kill@3s", "recovery_time", true),
+            ("kill@3s", "isr_recovery_time", false),
+            ("kill@3s,restart@5s", "isr_recovery_time", true),
+        ] {
+            let load = resolved(&format!("--nodes 3 --fault {fault} --slo {metric}<5s"), "");
+            assert_eq!(crate::bench::faults::check_slos(&load).is_ok(), is_accepted, "{fault} {metric}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use load::plan::ProducerLimits;
 use report::run::data::Origin;
 use text::quantity::DurationArg;
 
@@ -37,11 +38,14 @@ pub(super) fn schedule(p: &mut OptionResolver<'_>, nodes: usize) -> FaultSchedul
 
 /// A workload's duration was chosen without the faults of the command line, so those can extend it.
 pub(super) fn duration(p: &mut OptionResolver<'_>, faults: &FaultSchedule) -> Duration {
+    let given = p.given(|k| &k.request_timeout);
+    let request_timeout = given.map_or(ProducerLimits::default().request_timeout, |(timeout, _)| timeout.0);
+    let needed = faults.default_duration(request_timeout);
+
     let with_groups = |usual| named_group::default_duration(p.flags, p.file, usual);
-    let default = with_groups(faults.default_duration().unwrap_or(DURATION));
+    let default = with_groups(needed.unwrap_or(DURATION));
     let are_flags = !faults.commands.is_empty() || has_timed_faults(p.flags, &LoadOptions::default());
-    let is_too_short =
-        p.flags.duration.is_none() && faults.default_duration() > p.file.duration.map(|time| time.0);
+    let is_too_short = p.flags.duration.is_none() && needed > p.file.duration.map(|time| time.0);
 
     if are_flags && is_too_short {
         p.note("duration", &DurationArg(default), Origin::Default);

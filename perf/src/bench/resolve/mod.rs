@@ -197,8 +197,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String, faults: &FaultSchedule) 
     let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
     let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 }.into());
     let codec = p.pick("compression", |k| &k.compression, || CodecArg(Codec::None)).0;
-    let shapes_batches = |k: &LoadOptions| k.batch_records.is_some() || !k.topic_profile.is_empty();
-    let needs_keys = faults.list.has_timed() && !shapes_batches(p.flags) && !shapes_batches(p.file);
+    let needs_keys = faults.list.has_timed();
     Plan {
         brokers: Vec::new(),
         access: ConnectionConfig::default(),
