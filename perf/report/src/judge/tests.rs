@@ -147,6 +147,9 @@ fn run(load: LoadShape, conditions: &[Reason]) -> RunFacts {
 
 #[test]
 fn the_load_chooses_the_deciding_metrics() {
+    let faulted = RunFacts { has_timed_faults: true, ..run(LoadShape::FixedRate, &[]) };
+    assert_eq!(deciding_metrics(&[vec![faulted]]), ["pause", "degraded_p99"]);
+
     let fixed = run(LoadShape::FixedRate, &[]);
     let closed = run(LoadShape::ClosedLoop, &[]);
     let latencies = "produce_p99 produce_p50 end_to_end_p99 end_to_end_p50";

@@ -230,6 +230,11 @@ impl RunReport {
         self.replicas.as_ref()?.fell_behind.clone()
     }
 
+    /// Whether a fault or command was scheduled during the measurement.
+    pub fn has_timed_faults(&self) -> bool {
+        self.faults.as_ref().is_some_and(|faults| faults.timed().next().is_some())
+    }
+
     /// Describes replicas that fell behind at any time. In a failure test, only those that did not recover count.
     pub fn replicas_caveat(&self) -> Option<String> {
         if self.faults.is_some() { self.lagging_replicas() } else { self.replicas.as_ref()?.caveat() }

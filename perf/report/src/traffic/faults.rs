@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use text::units;
 
 use super::events::{EventKind, TimelineEvent};
-use crate::RunReport;
 use crate::latency::figures::{Percentiles, Rates};
 use crate::run::data::Interval;
 
@@ -189,13 +188,6 @@ impl FaultPeriod {
     /// Formats the period's time range, such as `60–63 s`.
     pub fn span(&self) -> String {
         format!("{:.0}–{:.0} s", self.start_s, self.start_s + self.length_s)
-    }
-}
-
-impl RunReport {
-    /// Whether a fault or command was scheduled during the measurement.
-    pub fn has_timed_faults(&self) -> bool {
-        self.faults.as_ref().is_some_and(|faults| faults.timed().next().is_some())
     }
 }
 

@@ -42,10 +42,6 @@ pub use list::FaultList;
 pub(super) use list::Victim;
 pub use schedule::FaultSchedule;
 
-/// The default of `--keys` with a timed fault. Producers without keys stick to one partition for a while, so a light
-/// load could miss the failed broker and understate the pause.
-pub(super) const KEYS: u64 = 10_000;
-
 /// Refuses a limit on a figure that `load` cannot have.
 pub(super) fn check_slos(load: &ResolvedLoad) -> Result<(), UsageError> {
     if load.faults.is_empty() && load.slos.iter().any(|slo| slo.key().starts_with("faults.")) {

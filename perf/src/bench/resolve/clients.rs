@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use load::plan::{FetchLimits, Mode, Plan, ProducerLimits};
+use load::plan::{Acks, FetchLimits, IDEMPOTENT_DEPTH_MAX, Mode, Plan, ProducerLimits};
 use report::run::data::Origin;
 use text::quantity::{Bytes, DurationArg};
 
@@ -58,4 +58,15 @@ pub(super) fn fetch_limits(p: &mut OptionResolver<'_>, plan: &Plan) -> FetchLimi
         limits.max_wait = p.pick("fetch-max-wait", |k| &k.fetch_max_wait, || DurationArg(java.max_wait)).0;
     }
     limits
+}
+
+/// Resolves whether producers are idempotent. As in Java's producer, a conflicting `acks` or `depth` turns default
+/// idempotence off instead of causing an error.
+pub(super) fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, may_fail_over: bool) -> bool {
+    let preferred = p.flags.prefer_idempotence
+        || p.file.prefer_idempotence
+        || may_fail_over
+        || plan.transaction.is_some();
+    let possible = plan.acks == Acks::All && plan.depth <= IDEMPOTENT_DEPTH_MAX;
+    p.pick("idempotence", |k| &k.idempotence, || preferred && possible)
 }

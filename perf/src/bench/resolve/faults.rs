@@ -14,6 +14,9 @@ use crate::bench::named_group;
 /// The length of a measurement without faults.
 const DURATION: Duration = Duration::from_secs(30);
 
+/// The default of `--keys` with a timed fault.
+const KEYS: u64 = 10_000;
+
 /// Returns the faults in effect, with their origin. A flag replaces all faults of the workload.
 fn given(flags: &LoadOptions, file: &LoadOptions) -> Option<(FaultList, Origin)> {
     let kill = |is_given: bool| is_given.then(FaultList::kill_one);
@@ -34,6 +37,12 @@ pub(super) fn schedule(p: &mut OptionResolver<'_>, nodes: usize) -> FaultSchedul
         list = found;
     }
     FaultSchedule { list, commands: p.flags.commands.clone(), brokers: p.file.broker_hosts.unwrap_or(nodes) }
+}
+
+/// Producers without keys stick to one partition for a while, so a light load could miss the failed broker and
+/// understate the pause.
+pub(super) fn keys(p: &mut OptionResolver<'_>, faults: &FaultSchedule) -> u64 {
+    p.pick("keys", |k| &k.keys, || if faults.list.has_timed() { KEYS } else { 0 })
 }
 
 /// A workload's duration was chosen without the faults of the command line, so those can extend it.

@@ -12,15 +12,15 @@ use std::time::Duration;
 use base::record::Codec;
 use client::connection_config::ConnectionConfig;
 use load::plan::{
-    Acks, Arrivals, FetchLimits, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
-    QueueSettings, Stage, TopicDurability,
+    Acks, Arrivals, FetchLimits, Membership, Mode, Pace, Payload, Plan, ProducerLimits, QueueSettings, Stage,
+    TopicDurability,
 };
 use load::schedule;
 use load::warm::WarmRule;
 use report::run::data::{self, LoadSettings, Origin, Setting};
 use text::quantity::{Bytes, CodecArg, DurationArg, Fraction, SettingArg, SizeRange};
 
-use self::clients::{batch_bytes, fetch_limits, producer_limits};
+use self::clients::{batch_bytes, fetch_limits, idempotence, producer_limits};
 pub(crate) use self::faults::has_timed_faults;
 use super::faults::FaultSchedule;
 use super::load_options::{GroupProtocolArg, LoadOptions};
@@ -197,7 +197,6 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String, faults: &FaultSchedule) 
     let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
     let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 }.into());
     let codec = p.pick("compression", |k| &k.compression, || CodecArg(Codec::None)).0;
-    let needs_keys = faults.list.has_timed();
     Plan {
         brokers: Vec::new(),
         access: ConnectionConfig::default(),
@@ -217,7 +216,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String, faults: &FaultSchedule) 
         size_weights: sizes.weights(),
         payload: payload(p, codec),
         payload_pool: p.maybe("payload-pool", |k| &k.payload_pool),
-        keys: p.pick("keys", |k| &k.keys, || if needs_keys { super::faults::KEYS } else { 0 }),
+        keys: faults::keys(p, faults),
         key_spread: p.maybe("key-spread", |k| &k.key_spread).unwrap_or_default(),
         batch_bytes: batch_bytes(p),
         linger: p.pick("linger", |k| &k.linger, || DurationArg(Duration::ZERO)).0,
@@ -275,17 +274,6 @@ fn warm_rule(p: &mut OptionResolver<'_>) -> Option<WarmRule> {
         max: p.pick("warmup-max", |k| &k.warmup_max, || DurationArg(WARM_MAX)).0,
         before: None,
     })
-}
-
-/// Resolves whether producers are idempotent. As in Java's producer, a conflicting `acks` or `depth` turns default
-/// idempotence off instead of causing an error.
-fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, may_fail_over: bool) -> bool {
-    let preferred = p.flags.prefer_idempotence
-        || p.file.prefer_idempotence
-        || may_fail_over
-        || plan.transaction.is_some();
-    let possible = plan.acks == Acks::All && plan.depth <= IDEMPOTENT_DEPTH_MAX;
-    p.pick("idempotence", |k| &k.idempotence, || preferred && possible)
 }
 
 fn membership(p: &mut OptionResolver<'_>, mode: Mode) -> Option<Membership> {

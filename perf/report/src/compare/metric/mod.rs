@@ -382,6 +382,7 @@ mod tests {
     #[test]
     fn every_metric_is_found_and_a_read_only_run_has_no_produce_throughput() {
         let mut document = sample::with_drain(sample::run(7)).document;
+        document.faults = sample::distributed::run(7).document.faults;
         let measured = |document: &RunReport| -> Vec<&str> {
             let report = report(document);
             METRICS.iter().filter(|(_, figure)| figure.of(&report).is_some()).map(|(name, _)| *name).collect()
