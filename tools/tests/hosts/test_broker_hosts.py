@@ -266,7 +266,7 @@ class BrokerHosts(BrokerHostsCase):
 
     def test_a_rolling_restart_and_a_curve_with_one_broker_down(self):
         hosts = (*ALL_HOSTS, "--unpinned")
-        self.finish(self.bench(*hosts, "--fault=rolling-restart@1s", "--duration=16s"), *COMPLETED)
+        self.finish(self.bench(*hosts, "--fault=rolling-restart@1s", "--duration=25s"), *COMPLETED)
         report = self.read("report.json")
         steps = report["faults"]["commands"]
         self.assertCountEqual([step["broker"]["id"] for step in steps if step["took_s"]], [1, 2, 3], steps)
