@@ -257,6 +257,8 @@ mod tests {
             .map(|(start, bytes_in)| IntervalDocument { bytes_in, ..IntervalDocument::from(&second(start)) });
         let period = Some(FaultPeriod::from(&second(1)));
         let faults = [FaultCommand {
+            action: None,
+            broker: None,
             command: "true".to_string(),
             at_s: 1.0,
             started_s: Some(1.0),
