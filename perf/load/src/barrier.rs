@@ -83,6 +83,8 @@ pub(super) struct Signals {
     /// A thread failed, so the others stop.
     pub(super) failed: AtomicBool,
     pub(super) worker_budget_spent: AtomicBool,
+    /// The number of threads that know when the load starts.
+    pub(super) scheduled_threads: AtomicUsize,
     /// The number of threads that have read their part of the backlog.
     pub(super) drained_threads: AtomicUsize,
     pub(super) bytes_sent: AtomicU64,

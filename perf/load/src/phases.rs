@@ -203,10 +203,18 @@ impl<'a> LoadPhases<'a> {
         Ok(self.event_loop.run.local_ns((sum.time_ns + lead_ns).max(self.plan.earliest_start_ns())))
     }
 
-    /// Waits for `began_ns` and enters the warm-up.
+    /// Waits for `began_ns` and for the other threads of this process, and enters the warm-up.
     fn begin(&mut self, began_ns: u64, window_ns: u64, length: Duration) -> Result<(), LoadError> {
         self.start_schedules(began_ns, window_ns);
+        let scheduled_threads = &self.event_loop.signals.scheduled_threads;
+        scheduled_threads.fetch_add(1, Ordering::Relaxed);
         self.event_loop.run_until(began_ns)?;
+
+        // A thread that is still at the barrier has no measurement window, and would not measure the records it reads.
+        while scheduled_threads.load(Ordering::Relaxed) < self.plan.threads && !self.event_loop.stopped() {
+            self.event_loop.turn(u64::MAX)?;
+        }
+
         self.event_loop.consumers.iter_mut().for_each(Consumer::start);
         self.event_loop.enter(Phase::WarmUp, began_ns, length);
         Ok(())
