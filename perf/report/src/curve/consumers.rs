@@ -58,13 +58,18 @@ fn equal_groups(report: &RunReport) -> Option<(f64, Vec<f64>)> {
     Some((report.throughput_read?.records_per_s / groups, backlog))
 }
 
-/// Like [`equal_groups`], for groups that may read only some topics. Their rate is the produced rate less the growth
-/// of their lag. Groups that lag by design do not count.
+/// Like [`equal_groups`], for groups that may read only some topics. Their lag is scaled as if they read all topics,
+/// so that traffic which they do not read cannot hide its growth. Groups that lag by design do not count.
 fn named_groups(report: &RunReport) -> Option<(f64, Vec<f64>)> {
     let lag = report.consumer_lag.as_ref().filter(|lag| lag.points.len() == report.intervals.len() + 1)?;
     let growth = lag.end_records as f64 - lag.start_records as f64;
-    let records_per_s = report.throughput.records_per_s - growth / report.throughput.wall_s.max(1e-9);
-    Some((records_per_s.max(0.0), lag.points.iter().map(|point| point.records as f64).collect()))
+    let groups = report.per_group.iter().filter(|group| group.in_totals).count().max(1);
+    let due_per_group = report.throughput_read?.records as f64 / groups as f64 + growth;
+    let scale = report.throughput.records as f64 / due_per_group.max(1.0);
+
+    let records_per_s = report.throughput.records_per_s - scale * growth / report.throughput.wall_s.max(1e-9);
+    let backlog = lag.points.iter().map(|point| scale * point.records as f64).collect();
+    Some((records_per_s.max(0.0), backlog))
 }
 
 /// Returns the rate at which the consumers of a share group can process records. It caps the reported rate, because

@@ -82,6 +82,18 @@ fn named_groups_limit_the_rate_only_by_the_lag_of_those_in_the_totals() {
 }
 
 #[test]
+fn topics_that_a_named_group_does_not_read_do_not_hide_its_lag() {
+    let kept_up = [1_000.0, 1_500.0].map(|rate| {
+        let mut run = crate::sample::distributed::with_named_rows(SYSTEM.run(rate));
+        run.document.consumer_lag = Some(crate::traffic::tail::ConsumerLag::of(0, 1, &run.intervals));
+        run.document.throughput.records *= 100;
+        run.document.throughput.records_per_s *= 100.0;
+        super::consumers::ConsumerProgress::of(&run.document).unwrap().kept_up
+    });
+    assert_eq!(kept_up, [true, false]);
+}
+
+#[test]
 fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
     let recovered = |report: &mut RunReport| {
         (report.intervals[8].records_out, report.intervals[9].records_out) = (0, 1_000);
