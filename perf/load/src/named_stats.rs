@@ -36,6 +36,8 @@ pub struct NamedGroupStats {
     pub counts: Counts,
     /// The end-to-end latency, up to the time at which a member begins to process the record.
     pub latency: LatencySet,
+    /// The samples in `latency` that were calculated, because their records were read ahead of their turn.
+    pub calculated_samples: u64,
     /// Rebalances, counted once for each member that they paused.
     pub rebalance_pauses: u64,
     /// The number of times that a member restarted.
@@ -88,6 +90,7 @@ impl NamedStats {
         for (sum, group) in self.groups.iter_mut().zip(&other.groups) {
             sum.counts.add(&group.counts);
             sum.latency.add(&group.latency);
+            sum.calculated_samples += group.calculated_samples;
             sum.rebalance_pauses += group.rebalance_pauses;
             sum.restarts += group.restarts;
             sum.paused.add(&group.paused);
@@ -280,11 +283,12 @@ impl NamedRecorder {
         sample(&mut topic.latency, LatencyKind::Response, ns);
     }
 
-    pub(super) fn end_to_end(&mut self, group: usize, partition: usize, ns: u64) {
+    pub(super) fn end_to_end(&mut self, group: usize, partition: usize, ns: u64, is_calculated: bool) {
         let topic = &mut self.stats.topics[usize::from(self.keys[partition])];
         sample(&mut topic.latency, LatencyKind::EndToEnd, ns);
         if let Some(stats) = self.stats.groups.get_mut(group) {
             sample(&mut stats.latency, LatencyKind::EndToEnd, ns);
+            stats.calculated_samples += u64::from(is_calculated);
         }
     }
 

@@ -153,16 +153,24 @@ impl Recorder {
         self.named.as_ref().is_none_or(|named| named.is_in_totals(group))
     }
 
-    /// Records the end-to-end latency of a record that a member of `group` began to process at `now_ns`.
+    /// Records the end-to-end latency of a record that a member of `group` began to process at `now_ns`. That time
+    /// `is_calculated` if the member does not wait for it.
     #[inline]
-    pub(super) fn end_to_end(&mut self, group: usize, partition: usize, planned_ns: u64, now_ns: u64) {
+    pub(super) fn end_to_end(
+        &mut self,
+        group: usize,
+        partition: usize,
+        planned_ns: u64,
+        now_ns: u64,
+        is_calculated: bool,
+    ) {
         if !self.measures(planned_ns) {
             return;
         }
 
         let value = elapsed(planned_ns, now_ns);
         if let Some(named) = &mut self.named {
-            named.end_to_end(group, partition, value);
+            named.end_to_end(group, partition, value, is_calculated);
             if !named.is_in_totals(group) {
                 return;
             }

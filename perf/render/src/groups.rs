@@ -51,7 +51,7 @@ fn named_rows(out: &mut String, document: &RunReport) {
     if omitted > 0 {
         line(out, &format!("{omitted} more on the page"));
     }
-    if let Some(note) = document.totals_note() {
+    for note in [document.totals_note(), document.calculated_note()].into_iter().flatten() {
         line(out, &note);
     }
 }
@@ -83,5 +83,6 @@ mod tests {
         assert!(lines[1].starts_with("group analytics") && lines[1].ends_with("2.5 s"), "{out}");
         assert!(lines[2].starts_with("group payments") && lines[3].starts_with("topic orders"), "{out}");
         assert!(lines[4].ends_with("leave out analytics"), "{out}");
+        assert!(lines[5].ends_with("not measured: analytics (75.0 % of samples)"), "{out}");
     }
 }

@@ -43,6 +43,7 @@ impl RowBuilder<'_> {
             in_totals: self.plan.is_in_totals(group),
             throughput_read: self.rates(stats.counts.records_out, stats.counts.bytes_out),
             end_to_end_us: Percentiles::of(stats.latency.end_to_end.as_ref()),
+            calculated_samples: stats.calculated_samples,
             lag: self.lag(Some(index), &self.plan.topic_keys(index)),
             rebalance_s: stats.rebalance_time().as_secs_f64(),
             rebalance_pauses: stats.rebalance_pauses,

@@ -102,6 +102,10 @@ impl LogWorker {
         self.hurries = true;
     }
 
+    pub(super) fn hurries(&self) -> bool {
+        self.hurries
+    }
+
     /// When [`LogWorker::process`] must be called next.
     pub(super) fn next_due_ns(&self) -> u64 {
         match self.waiting.front() {

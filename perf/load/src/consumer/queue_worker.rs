@@ -149,7 +149,8 @@ impl QueueWorker {
                 return Ok(AcknowledgeType::Release);
             }
             if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
-                tally.recorder.end_to_end(self.group_index, flat, planned_ns, began_ns);
+                let is_calculated = self.hurries && began_ns > received_ns;
+                tally.recorder.end_to_end(self.group_index, flat, planned_ns, began_ns, is_calculated);
             } else {
                 // Another client wrote this record, so it was never counted in the lag. Reading it must not reduce
                 // the lag.

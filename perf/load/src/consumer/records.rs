@@ -29,6 +29,8 @@ pub(super) struct RecordReader<'a> {
     role: Role,
     group: usize,
     received_ns: u64,
+    /// Whether `received_ns` is a record's calculated turn, which has yet to come.
+    is_calculated: bool,
     /// The counts for the current partition.
     counts: Counts,
     /// One of the response's partitions that had records. The fetch latency is attributed to that partition's leader.
@@ -38,7 +40,15 @@ pub(super) struct RecordReader<'a> {
 impl RecordReader<'_> {
     pub(super) fn new(run: &RunContext, reading: Reading, received_ns: u64) -> RecordReader<'_> {
         let Reading { role, group, .. } = reading;
-        RecordReader { run, role, group, received_ns, counts: Counts::default(), partition: None }
+        RecordReader {
+            run,
+            role,
+            group,
+            received_ns,
+            is_calculated: false,
+            counts: Counts::default(),
+            partition: None,
+        }
     }
 
     /// Reads one partition's batches and advances its position. The last batch may be incomplete.
@@ -169,7 +179,13 @@ impl RecordReader<'_> {
             && self.role == Role::Tail
         {
             let planned_ns = self.run.local_ns(stamp.planned_ns);
-            tally.recorder.end_to_end(self.group, partition, planned_ns, self.received_ns);
+            tally.recorder.end_to_end(
+                self.group,
+                partition,
+                planned_ns,
+                self.received_ns,
+                self.is_calculated,
+            );
         } else {
             // Records of other clients were never counted in the lag, so reading them must not reduce the lag.
             self.counts.lag_correction += 1;
@@ -209,12 +225,14 @@ pub(super) fn process_waiting(
     tally: &mut RunCounters,
     now_ns: u64,
 ) -> bool {
+    let hurries = worker.hurries();
     let mut advanced = false;
     worker.process(positions, now_ns, |partition, position, step| {
         let next_offset = match step {
             WorkStep::Record(record, began_ns) => {
                 let mut reader =
                     RecordReader::new(run, Reading { role: Role::Tail, group, is_member: false }, began_ns);
+                reader.is_calculated = began_ns > now_ns && hurries;
                 reader.read_record(partition, record.offset, record.stamp(), record.bytes, position, tally);
                 reader.count(partition, position, tally);
                 record.offset + 1

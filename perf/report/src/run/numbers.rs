@@ -98,7 +98,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("per_broker[].produce.service_us", LATENCY),
     ("per_broker[].throughput", THROUGHPUT),
     ("per_broker[].throughput_read", THROUGHPUT),
-    ("per_group[]", "lost members rebalance_pauses rebalance_s redelivered restarts"),
+    ("per_group[]", "calculated_samples lost members rebalance_pauses rebalance_s redelivered restarts"),
     ("per_group[].end_to_end_us", LATENCY),
     ("per_group[].lag", LAG),
     ("per_group[].lag.points[]", LAG_POINT),

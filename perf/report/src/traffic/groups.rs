@@ -1,6 +1,7 @@
 //! Consumer groups, share groups and named topics in a report.
 
 use load::group::ShareStats;
+use load::interval::LATENCY_NS_MAX;
 use serde::{Deserialize, Serialize};
 use text::units;
 
@@ -25,6 +26,8 @@ pub struct GroupRow {
     pub throughput_read: Rates,
     /// From the scheduled send until a member begins to process the record.
     pub end_to_end_us: Option<Percentiles>,
+    /// The samples in `end_to_end_us` that were calculated from the processing time, for the backlog after the load.
+    pub calculated_samples: u64,
     /// The acknowledged records that the group had not processed; `None` unless the report includes every worker.
     pub lag: Option<ConsumerLag>,
     /// The time in which a rebalance paused at least one member.
@@ -84,6 +87,20 @@ impl RunReport {
             return u64::from(self.load.consumers) * u64::from(self.load.groups);
         }
         self.per_group.iter().map(|group| u64::from(group.members)).sum()
+    }
+
+    /// Names the groups whose end-to-end latency was partly calculated, if any, with the share of such samples.
+    pub fn calculated_note(&self) -> Option<String> {
+        let describe = |group: &GroupRow| {
+            let latency = group.end_to_end_us.filter(|_| group.calculated_samples > 0)?;
+            let share = units::percent(group.calculated_samples as f64 / latency.count as f64);
+            let cap = if latency.max * 1e3 >= LATENCY_NS_MAX as f64 { ", capped at one hour" } else { "" };
+            Some(format!("{} ({share} of samples{cap})", group.name))
+        };
+
+        let groups: Vec<String> = self.per_group.iter().filter_map(describe).collect();
+        (!groups.is_empty())
+            .then(|| format!("backlog latency is calculated, not measured: {}", groups.join(", ")))
     }
 
     /// Names the groups that the run's own consumer figures leave out, if any.

@@ -73,6 +73,9 @@ fn a_slow_groups_backlog_is_checked_and_stays_out_of_the_other_figures() {
         assert_eq!(outcome.measured.counts.records_out, stats.groups[FAST].counts.records_out);
         assert_eq!(latency(FAST).len() + latency(SLOW).len(), outcome.records_planned);
 
+        assert_eq!(stats.groups[FAST].calculated_samples, 0);
+        assert!((1..=latency(SLOW).len()).contains(&stats.groups[SLOW].calculated_samples));
+
         // One of the two members has at least half of the records, and its last one waits for all the others.
         let waited_s = Duration::from_nanos(latency(SLOW).max()).as_secs();
         assert!(waited_s + 2 >= latency(SLOW).len() / 2, "{waited_s}");

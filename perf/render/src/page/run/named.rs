@@ -37,6 +37,12 @@ pub(crate) fn groups(document: &RunReport) -> Markup {
                  in records."
             }
             (table(&["group"], &headings, rows))
+            @if let Some(note) = document.calculated_note() {
+                p.lead.below {
+                    "The " (clipped(&note)) ". After the load, members read their backlog at full speed, and each \
+                     record is timed as if it had waited for its turn. A topic's latency includes these samples."
+                }
+            }
             @if let Some(note) = document.totals_note() { p.lead.below { "Elsewhere on this page, " (clipped(&note)) "." } }
         }
     }
