@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::CoreId;
 use base::io::{Disk, FileName};
 use metadata::config::TopicSettings;
-use sim_machine::script::{batch, fills, journals, key, on_core, produce};
+use sim_machine::script::{self, batch, fills, journals, key, on_core, produce};
 use sim_machine::start::recover_each;
 use sim_machine::{SimDisk, World};
 use storage::shard::{DiskScheduler, Shard, ShardSettings};
@@ -147,6 +147,26 @@ fn shards_stay_within_their_share_of_the_total() {
         w.sleep(FILL_TIME).await;
         assert!(file_sizes(&w, 0).await.len() > 2);
         assert!(zeros(&shards[..1]) <= 5 * MIB && unfilled(&shards) == 0);
+    });
+}
+
+#[test]
+fn frame_that_needs_a_new_file_does_not_wait_for_zeros() {
+    World::new(1).run(async |w| {
+        w.disable_invariant_checks();
+        w.faults(|f| f.is_quiet = true);
+        let settings = ShardSettings { extent_bytes_min: usize::MAX, ..journals(MIB / 4) };
+        let hosted = script::hosted(1, &TopicSettings::default());
+        let (shard, _) = script::open(&w, 16 << 20, &hosted, settings).await;
+        produce(&w, &shard, key(0), &batch(1, 100)).await;
+
+        let larger_than_the_file = batch(2, 300_000);
+        let before = w.counters().bytes_written;
+        produce(&w, &shard, key(0), &larger_than_the_file).await;
+
+        assert_eq!(file_sizes(&w, 0).await.len(), 2);
+        let overhead = w.counters().bytes_written - before - larger_than_the_file.len() as u64;
+        assert!(overhead < 64 << 10, "{overhead} other bytes were written before the acknowledgement");
     });
 }
 

@@ -130,7 +130,11 @@ impl<D: Disk> JournalCapacity<D> {
         let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
         let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
 
-        let prepared = self.files.add_file(lane, bytes, FILL_STEP_BYTES).await;
+        // Zeros would only delay a frame that waits for this file, and a saturated disk takes long to write them.
+        let is_awaited = self.files.is_lane_starved(lane) || !self.frame_fits(lane);
+        let fill_bytes = if is_awaited { 0 } else { FILL_STEP_BYTES };
+
+        let prepared = self.files.add_file(lane, bytes, fill_bytes).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
             // Wake a checkpoint that expects this file.
