@@ -9,7 +9,7 @@ use crate::runtime::{CloseReason, HistogramSnapshot, RefusalCause, Stage};
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
 
 const SHARD: &[ShardMetric] = &[
-    ("partitions", "gauge", "Partition logs hosted by the core.", |r| r.shard.partitions),
+    ("partitions", "gauge", "Partition logs hosted by the shard.", |r| r.shard.partitions),
     (
         "partition_count",
         "gauge",
@@ -29,13 +29,13 @@ const SHARD: &[ShardMetric] = &[
         "Partitions in the cluster that have no leader. Only the active controller reports them.",
         |r| if r.leads_quorum { r.partitions.leaderless_anywhere } else { 0 },
     ),
-    ("active_controller_count", "gauge", "1 on core 0 of the active controller, otherwise 0.", |r| {
+    ("active_controller_count", "gauge", "1 on shard 0 of the active controller, otherwise 0.", |r| {
         u64::from(r.leads_quorum)
     }),
     (
         "slow_broker",
         "gauge",
-        "1 on core 0 while the cluster status names this broker as slow, otherwise 0.",
+        "1 on shard 0 while the cluster status names this broker as slow, otherwise 0.",
         |r| u64::from(r.slows_producers),
     ),
     ("records_appended", "counter", "Records appended to logs, including replication.", |r| r.shard.records),
@@ -61,7 +61,7 @@ const SHARD: &[ShardMetric] = &[
     (
         "commits",
         "counter",
-        "Journal commits. Each writes the pending appends of all partitions on the core.",
+        "Journal commits. Each writes the pending appends of all partitions on the shard.",
         |r| r.shard.commits,
     ),
     ("flushes", "counter", "Journal commits that were flushed to disk.", |r| r.shard.flushes),
@@ -135,7 +135,7 @@ const SHARD: &[ShardMetric] = &[
         r.shard.duplicates
     }),
     ("segment_errors", "counter", "Failed operations on segment files.", |r| r.shard.segment_errors),
-    ("offline", "gauge", "1 while the core's journal cannot be written.", |r| r.shard.offline),
+    ("offline", "gauge", "1 while the shard's journal cannot be written.", |r| r.shard.offline),
     (
         "journals_failed",
         "counter",
@@ -323,8 +323,8 @@ const SHARD: &[ShardMetric] = &[
     }),
     ("io_queue_depth", "gauge", "Disk operations in flight.", |r| r.disk_ops as u64),
     ("commit_waiters", "gauge", "Requests waiting for a journal commit.", |r| r.commit_waiters as u64),
-    ("share_sessions", "gauge", "Open share sessions, all reported by core 0.", |r| r.share_sessions as u64),
-    ("mailbox_depth", "gauge", "Messages waiting to be sent to other cores.", |r| r.mails_waiting as u64),
+    ("share_sessions", "gauge", "Open share sessions, all reported by shard 0.", |r| r.share_sessions as u64),
+    ("mailbox_depth", "gauge", "Messages waiting to be sent to other shards.", |r| r.mails_waiting as u64),
 ];
 
 /// The upper bounds of the latency buckets in nanoseconds, in steps of 1, 2.5 and 5 per decade from 1 µs to 10 s.
@@ -385,7 +385,7 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
         &mut out,
         "replication_refusals_total",
         "counter",
-        "Partition entries that followers on this core refused, by cause.",
+        "Partition entries that followers on this shard refused, by cause.",
     );
     for (id, report) in cores.iter().enumerate() {
         for (cause, value) in RefusalCause::NAMES.iter().zip(report.refusals) {
@@ -395,8 +395,8 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
     let doc =
         "Time that produce requests were held back for replication or the disk, summed over connections.";
     seconds(&mut out, "produce_held_seconds_total", doc, cores, |r| r.produce_held_nanos);
-    seconds(&mut out, "core_busy_seconds_total", "CPU time of the core's thread.", cores, |r| r.busy_nanos);
-    let doc = "Monotonic time of the process at which the core's metrics were sampled.";
+    seconds(&mut out, "core_busy_seconds_total", "CPU time of the shard's thread.", cores, |r| r.busy_nanos);
+    let doc = "Monotonic time of the process at which the shard's metrics were sampled.";
     seconds(&mut out, "core_clock_seconds_total", doc, cores, |r| r.at.0);
     let doc =
         "Duration of each stage of a request. The `acknowledge` stage includes waiting for replication.";

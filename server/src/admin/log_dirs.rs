@@ -53,7 +53,7 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport], ha
     render_shards_advised(out, dirs, &durable);
 
     let doc =
-        "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
+        "Always 1. Names the log directory of each shard, so that per-shard metrics can be grouped by disk.";
     family(out, "log_dir_info", "gauge", doc);
     for (core, dir) in dirs.iter().flat_map(|dir| std::iter::repeat_n(dir, dir.cores.into())).enumerate() {
         let _ = writeln!(

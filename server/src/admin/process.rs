@@ -27,7 +27,7 @@ pub(super) fn render_io_backend(out: &mut String, backend: Option<&str>) {
 pub(super) fn render_registered_buffers(out: &mut String, are_registered: bool) {
     let _ = writeln!(
         out,
-        "# HELP ringlog_io_buffers_registered 1 if the I/O buffers of all cores are registered with io_uring, otherwise 0.\n\
+        "# HELP ringlog_io_buffers_registered 1 if the I/O buffers of all shards are registered with io_uring, otherwise 0.\n\
          # TYPE ringlog_io_buffers_registered gauge\nringlog_io_buffers_registered{{}} {}",
         u8::from(are_registered)
     );

@@ -23,7 +23,7 @@ const CORE: &[CoreMetric] = &[
     (
         "tiering_upload_lag_bytes",
         "gauge",
-        "Size of the closed segments that await their upload, in the partitions that the core leads.",
+        "Size of the closed segments that await their upload, in the partitions that the shard leads.",
         |s| s.upload_lag_bytes,
     ),
     (

@@ -10,7 +10,7 @@ const HOURS: Kind = Kind::Int(-1, i32::MAX);
 const NO_REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
 const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes socket buffers automatically");
 const OWN_THREADS: Support =
-    Support::NoEffect("the broker runs one thread per core, as selected by server.cores");
+    Support::NoEffect("the broker runs one thread per CPU, as selected by server.cores");
 
 /// The largest node ID. The limit leaves space within 31 bits for one virtual node ID per core.
 const NODE_ID_MAX: i32 = 1_000_000;
@@ -274,7 +274,7 @@ pub(super) const DEFS: &[Def] = &[
         Some("134217728"),
         "Maximum size of the log cleaner's offset map, in bytes. Each key takes 24 bytes. \
          The memory is allocated only during a compaction round, and only as much as the round's records \
-         need. Cores that compact at the same time exceed this size together only while memory is free.",
+         need. Shards that compact at the same time exceed this size together only while memory is free.",
     ),
     Def::new("log.cleaner.delete.retention.ms", LONG, Some("86400000"), "Default for the topic setting delete.retention.ms."),
     Def::new("log.cleaner.enable", Kind::Bool, Some("true"), "Whether log compaction is enabled."),
@@ -285,12 +285,12 @@ pub(super) const DEFS: &[Def] = &[
         "Maximum load factor of the log cleaner's offset map.",
     ),
     Def::new("log.cleaner.io.buffer.size", Kind::Int(0, i32::MAX), Some("524288"), "Memory for the log cleaner's I/O buffers.")
-        .support(Support::NoEffect("the log cleaner reads 512 KiB at a time into buffers from the core's I/O pool")),
+        .support(Support::NoEffect("the log cleaner reads 512 KiB at a time into buffers from the shard's I/O pool")),
     Def::new(
         "log.cleaner.io.max.bytes.per.second",
         Kind::Double(1.0, f64::MAX),
         Some("1.7976931348623157E308"),
-        "Maximum bytes per second that the log cleaner reads and writes, across all cores.",
+        "Maximum bytes per second that the log cleaner reads and writes, across all shards.",
     ),
     Def::new("log.cleaner.max.compaction.lag.ms", Kind::Long(1, i64::MAX), Some("9223372036854775807"), "Default for the topic setting max.compaction.lag.ms."),
     Def::new("log.cleaner.min.cleanable.ratio", Kind::Double(0.0, 1.0), Some("0.5"), "Default for the topic setting min.cleanable.dirty.ratio."),
@@ -389,7 +389,7 @@ pub(super) const DEFS: &[Def] = &[
         "max.incremental.fetch.session.cache.slots",
         Kind::Int(0, i32::MAX),
         Some("1000"),
-        "Maximum number of incremental fetch sessions (KIP-227) across all cores. Further clients fetch \
+        "Maximum number of incremental fetch sessions (KIP-227) across all shards. Further clients fetch \
          without a session.",
     )
     .fixed(),
@@ -421,7 +421,7 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("num.partitions", Kind::Int(1, i32::MAX), Some("1"), "Default number of partitions for new topics.")
         .fixed(),
     Def::new("num.recovery.threads.per.data.dir", Kind::Int(1, i32::MAX), Some("2"), "Number of threads that recover logs after a crash.")
-        .support(Support::NoEffect("each core recovers its own journal")),
+        .support(Support::NoEffect("each shard recovers its own journal")),
     Def::new("num.replica.fetchers", Kind::Int(1, i32::MAX), Some("1"), "Number of replica fetchers per source broker.")
         .support(NO_REPLICATION),
     Def::new(
@@ -456,8 +456,8 @@ pub(super) const DEFS: &[Def] = &[
         "offsets.topic.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replication factor of __consumer_offsets, capped at the number of uncordoned brokers. Applies only \
-         when the topic is created.",
+        "Replication factor of __consumer_offsets, capped at the number of uncordoned brokers. An existing topic \
+         gains replicas up to this factor as brokers join, but never loses any.",
     )
     .fixed(),
     Def::new(
@@ -563,8 +563,8 @@ pub(super) const DEFS: &[Def] = &[
         "transaction.state.log.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replication factor of __transaction_state, capped at the number of uncordoned brokers. Applies only \
-         when the topic is created.",
+        "Replication factor of __transaction_state, capped at the number of uncordoned brokers. An existing topic \
+         gains replicas up to this factor as brokers join, but never loses any.",
     )
     .fixed(),
     Def::new(

@@ -8,7 +8,7 @@ const ADDED_AT_ONCE: Support =
     Support::NoEffect("a partition is added to a transaction as soon as the previous transaction completes");
 const ASSIGNED_AT_ONCE: Support = Support::NoEffect("group assignments are recomputed immediately");
 const CHECKPOINTS: Support = Support::NoEffect("the journals record which data has been flushed");
-const GROUPS: Support = Support::NoEffect("coordinators run on the broker's cores and have no such options");
+const GROUPS: Support = Support::NoEffect("coordinators run on the broker's shards and have no such options");
 const METRICS: Support = Support::NoEffect("metrics are served over HTTP at admin.listen");
 const FAILED_DIRECTORY: Support = Support::NoEffect("a broker keeps running when a log directory fails");
 const ONE_NODE: Support =

@@ -108,7 +108,7 @@ pub(super) const DEFS: &[Def] = &[
         "journal.backlog_bytes",
         Kind::Long(-1, i64::MAX),
         None,
-        "Limit of the journal backlog across all cores. While the disk is saturated, records stay in journal \
+        "Limit of the journal backlog across all shards. While the disk is saturated, records stay in journal \
          files and are copied to segments later. At the limit, new records are written twice, which lowers \
          throughput. If unset, the backlog may grow to four times the remaining free space and to 16,384 \
          journal files per log directory, and a graceful shutdown copies up to 2 GiB of it. With a size, a \
@@ -116,22 +116,22 @@ pub(super) const DEFS: &[Def] = &[
          the backlog in place.",
     )
     .fixed(),
-    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file. The files for relaxed topics are up to four times smaller on a core with few partitions, but not below 16 MiB.")
+    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file. The files for relaxed topics are up to four times smaller on a shard with few partitions, but not below 16 MiB.")
         .fixed(),
-    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files that recovery replays, per core and durability mode. Files kept only for the backlog do not count.").fixed(),
+    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files that recovery replays, per shard and durability mode. Files kept only for the backlog do not count.").fixed(),
     Def::new(
         "journal.fill_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("4294967296"),
-        "Total size of the journal files that the cores of one disk create and fill with zeros while that disk is \
-         idle, which makes the first commits to them faster. Each core gets an equal share. 0 disables this.",
+        "Total size of the journal files that the shards of one disk create and fill with zeros while that disk is \
+         idle, which makes the first commits to them faster. Each shard gets an equal share. 0 disables this.",
     )
     .fixed(),
     Def::new(
         "journal.first_file_bytes",
         Kind::Long(MIB, BYTES_MAX),
         Some("8388608"),
-        "Size of each core's first journal file, at most journal.file_bytes.",
+        "Size of each shard's first journal file, at most journal.file_bytes.",
     )
     .fixed(),
     Def::new(
@@ -145,13 +145,13 @@ pub(super) const DEFS: &[Def] = &[
         "log.scrub.io.max.bytes.per.second",
         LONG,
         Some("10485760"),
-        "Maximum bytes per second that the scrubber reads, across all cores. 0 disables scrubbing.",
+        "Maximum bytes per second that the scrubber reads, across all shards. 0 disables scrubbing.",
     ),
     Def::new(
         "memory.cache_bytes",
         Kind::Text,
         Some("auto"),
-        "Maximum size of the record cache across all cores, in bytes. `auto` selects almost half of the memory \
+        "Maximum size of the record cache across all shards, in bytes. `auto` selects almost half of the memory \
          limit, and 0 disables the cache. The cache grows as needed, and always shrinks when memory is short.",
     )
     .fixed()
@@ -169,24 +169,24 @@ pub(super) const DEFS: &[Def] = &[
         "memory.pool_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),
-        "Size of the I/O buffer pool across all cores, with an effective minimum of 4 MiB. 0 selects 64 \
-         MiB for up to two cores, plus 32 MiB for each additional core. CPUs that a slow disk leaves \
-         without a shard count as cores.",
+        "Size of the I/O buffer pool across all shards, with an effective minimum of 4 MiB. 0 selects 64 \
+         MiB for up to two shards, plus 32 MiB for each additional shard. CPUs that a slow disk leaves \
+         without a shard also add 32 MiB each.",
     )
     .fixed(),
     Def::new(
         "memory.tiering_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),
-        "Memory for uploads to and reads from the object store, across all cores. 0 selects a share of the memory limit.",
+        "Memory for uploads to and reads from the object store, across all shards. 0 selects a share of the memory limit.",
     )
     .fixed(),
     Def::new(
         "net.core_direct",
         Kind::Text,
         Some(""),
-        "Name of a listener that advertises each core as a separate node, so that clients connect \
-         directly to the core that owns a partition. The cores use consecutive ports, counting up from \
+        "Name of a listener that advertises each shard as a separate node, so that clients connect \
+         directly to the shard that owns a partition. The shards use consecutive ports, counting up from \
          the listener's. Empty disables this.",
     )
     .fixed(),
@@ -209,9 +209,9 @@ pub(super) const DEFS: &[Def] = &[
         "net.receive_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),
-        "Memory for incoming requests across all cores, with an effective minimum of 1 MiB. About as \
-         much again is allowed for unsent responses. 0 guarantees up to 32 MiB per core, and borrows more \
-         while memory is free. Each core may exceed its share by one request at a time.",
+        "Memory for incoming requests across all shards, with an effective minimum of 1 MiB. About as \
+         much again is allowed for unsent responses. 0 guarantees up to 32 MiB per shard, and borrows more \
+         while memory is free. Each shard may exceed its share by one request at a time.",
     )
     .fixed(),
     Def::new(
@@ -263,8 +263,8 @@ pub(super) const DEFS: &[Def] = &[
         "server.busy_poll_us",
         Kind::Long(0, 1_000_000),
         Some("0"),
-        "How many microseconds an idle core polls for work before it sleeps. On a dedicated host, a value \
-         such as 1000 lowers latency, but a core with steady traffic then uses its whole CPU. 0 disables \
+        "How many microseconds an idle shard polls for work before it sleeps. On a dedicated host, a value \
+         such as 1000 lowers latency, but a shard with steady traffic then uses its whole CPU. 0 disables \
          busy polling. The `glommio` fallback of server.ring ignores this setting.",
     )
     .fixed(),
@@ -300,7 +300,7 @@ pub(super) const DEFS: &[Def] = &[
         "server.rebalance_cores",
         Kind::Bool,
         Some("true"),
-        "Whether the broker moves replicas between its cores to keep them evenly loaded, for example \
+        "Whether the broker moves replicas between its shards to keep them evenly loaded, for example \
          after a reassignment or a change in the number of CPUs.",
     )
     .fixed(),
