@@ -1,6 +1,6 @@
 //! The steps of startup, from locking the log directories to serving clients.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -280,11 +280,8 @@ fn peer_setup(
         None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
     // All brokers may share one bootstrap list, so filter out this broker's own address.
-    let is_own = |at: &Address| {
-        at.port == bound.port()
-            && [host.as_str(), "localhost", "127.0.0.1", "::1"].contains(&at.host.as_str())
-    };
-    let mut bootstrap: Vec<Address> = peers.bootstrap.iter().filter(|at| !is_own(at)).cloned().collect();
+    let mut bootstrap = peers.bootstrap.clone();
+    bootstrap.retain(|address| !is_own_address(address, &host, bound));
     let configured = named.map(|(_, address)| address).or(peers.advertised.as_ref());
     let address = configured.cloned().unwrap_or(Address { host, port: bound.port() });
     ports::warn_if_ipv6_is_needed(bound, &address.host);
@@ -301,4 +298,39 @@ fn peer_setup(
         bootstrap,
         address,
     })
+}
+
+/// Whether `address` reaches the listener that is bound to `bound` and advertises `host`. Another broker of this machine
+/// may have the same port on another IP address, and taking it for this one would start a second cluster.
+fn is_own_address(address: &Address, host: &str, bound: SocketAddr) -> bool {
+    let listens_on = |ip: IpAddr| bound.ip() == ip || bound.ip().is_unspecified();
+    let is_local = match address.host.as_str() {
+        "127.0.0.1" => listens_on(Ipv4Addr::LOCALHOST.into()),
+        "::1" => listens_on(Ipv6Addr::LOCALHOST.into()),
+        "localhost" => listens_on(Ipv4Addr::LOCALHOST.into()) || listens_on(Ipv6Addr::LOCALHOST.into()),
+        _ => false,
+    };
+
+    address.port == bound.port() && (address.host == host || is_local)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_address_is_the_brokers_own_only_if_it_listens_there() {
+        let is_own = |host: &str, port, bound: &str| {
+            is_own_address(&Address { host: host.to_owned(), port }, "broker-2", bound.parse().unwrap())
+        };
+
+        for host in ["127.0.0.1", "localhost"] {
+            assert!(is_own(host, 9192, "127.0.0.1:9192"));
+            assert!(is_own(host, 9192, "0.0.0.0:9192"));
+            assert!(!is_own(host, 9192, "127.0.0.2:9192"));
+            assert!(!is_own(host, 9193, "127.0.0.1:9192"));
+        }
+        assert!(is_own("broker-2", 9192, "127.0.0.2:9192"));
+        assert!(!is_own("::1", 9192, "127.0.0.1:9192"));
+    }
 }
