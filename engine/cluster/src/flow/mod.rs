@@ -22,7 +22,8 @@ mod stream_window;
 
 pub use drain::{Horizon, RecentBytes};
 pub use follower_health::{
-    FollowerHealth, FollowerSample, FollowerVerdict, SAMPLE_INTERVAL, SaturatedRate, responding_lag_max,
+    FollowerHealth, FollowerSample, FollowerVerdict, RateReport, SAMPLE_INTERVAL, SaturatedRate,
+    responding_lag_max,
 };
 pub use partition_queue::{PartitionQueue, QueueCursor};
 pub use probation::Probation;

@@ -4,8 +4,8 @@
 //! even if it is only slightly slower. A longer acknowledgement time therefore counts only if the other follower could
 //! carry much more.
 //!
-//! A leader sees only its own share of a follower, which other leaders can squeeze. Leaders therefore exchange the rates
-//! of saturated followers, and judge each by its highest.
+//! A leader sees only its own share of a follower, which other leaders and the follower's own producers can squeeze.
+//! Leaders therefore exchange the rates of saturated followers, and judge each by its highest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -94,6 +94,17 @@ pub struct SaturatedRate {
     pub ack_millis: u64,
 }
 
+/// Another leader's [rate](FollowerVerdict::saturated_rate) for one of its followers.
+#[derive(Clone, Copy, Debug)]
+pub struct RateReport {
+    /// What the leader gets from the follower.
+    pub rate: SaturatedRate,
+    /// The leader's followers lag behind `acks=1` records.
+    pub has_backlog: bool,
+    /// When the report expires.
+    pub until: Instant,
+}
+
 /// What the latest periods showed about a follower broker.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct FollowerVerdict {
@@ -152,6 +163,8 @@ struct Performance {
     load: f64,
     /// The highest drain rate that another leader reports.
     elsewhere: f64,
+    /// The highest rate that the follower reports as a leader, which it stores too.
+    as_leader: f64,
     /// The mean time until an acknowledgement, in seconds and without the round trip.
     ack_time: f64,
     round_trip: Duration,
@@ -232,9 +245,10 @@ impl Performance {
         !self.is_rejecting && self.has_responded && self.is_in_sync() && self.load * HEADROOM >= slow.load
     }
 
-    /// Whether this follower has carried much more than the saturated follower `slow` carries for any leader.
+    /// Whether this follower has carried much more than the saturated follower `slow` carries for any leader, itself
+    /// included.
     fn outperforms(&self, slow: &Performance) -> bool {
-        self.peak > slow.drained.max(slow.elsewhere) * HEADROOM
+        self.peak > slow.drained.max(slow.elsewhere).max(slow.as_leader) * HEADROOM
     }
 }
 
@@ -244,10 +258,10 @@ struct Follower {
     performance: Performance,
     /// The periods in a row in which the follower was far slower than another.
     slower_periods: f64,
-    /// The [rates](FollowerVerdict::saturated_rate) that other leaders report, and when each report expires.
-    reported_rates: BTreeMap<NodeId, (SaturatedRate, Instant)>,
-    /// The bytes per second that this broker sends to each of its own followers, while those lag behind `acks=1` records.
-    sent_rates: BTreeMap<NodeId, (u64, Instant)>,
+    /// What other leaders report about this follower, by leader.
+    reported_rates: BTreeMap<NodeId, RateReport>,
+    /// What this broker reports about its own followers, by follower.
+    sent_rates: BTreeMap<NodeId, RateReport>,
     probation: Probation,
     on_probation_since: Option<Instant>,
     paced_periods: u32,
@@ -259,26 +273,29 @@ struct Follower {
 impl Follower {
     /// A queue at the follower delays all leaders alike. If another leader waits far less, the queue is on this link.
     fn apply_reports(&mut self, now: Instant) {
-        self.reported_rates.retain(|_, (_, until)| now < *until && !planted(Bug::IgnoreOtherLeaders));
+        self.reported_rates.retain(|_, report| now < report.until && !planted(Bug::IgnoreOtherLeaders));
+        self.sent_rates.retain(|_, report| now < report.until);
 
         let ack_millis = self.performance.ack_time * 1e3;
-        let rates = self.reported_rates.values().map(|(rate, _)| rate);
+        let rates = self.reported_rates.values().map(|report| report.rate);
         let alike = rates.filter(|rate| rate.ack_millis as f64 * QUEUE_RATIO > ack_millis);
         self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
+
+        let sent = self.sent_rates.values().map(|report| report.rate.bytes_per_second);
+        self.performance.as_leader = sent.max().unwrap_or(0) as f64;
     }
 
     /// Whether this broker replicates much more than the leader that judges it. Nothing limits `acks=1` records, so they fill its
     /// link and delay its responses. Moving them would only saturate the other brokers.
-    fn is_busier_leader(&mut self, followers: &[Performance], now: Instant) -> bool {
-        self.sent_rates.retain(|_, (_, until)| now < *until);
-
-        let sent: u64 = self.sent_rates.values().map(|(rate, _)| rate).sum();
+    fn is_busier_leader(&self, followers: &[Performance]) -> bool {
+        let backlogged = self.sent_rates.values().filter(|report| report.has_backlog);
+        let sent: u64 = backlogged.map(|report| report.rate.bytes_per_second).sum();
         let own: f64 = followers.iter().map(|follower| (follower.drained - follower.copied).max(0.0)).sum();
         sent as f64 > own * BUSIER_FACTOR && !planted(Bug::BlameBusiestLeader)
     }
 
     fn compare(&mut self, others: &[Performance], lag_max: Duration, now: Instant) {
-        let is_excused = self.is_busier_leader(others, now) && !self.verdict.is_far_slower;
+        let is_excused = self.is_busier_leader(others) && !self.verdict.is_far_slower;
         let own = self.performance;
         let faster = || others.iter().filter(|other| other.responds_sooner_than(&own));
 
@@ -420,17 +437,13 @@ impl FollowerHealth {
         self.followers.entry(node).or_default().performance.round_trip = time;
     }
 
-    /// Records the [rate](FollowerVerdict::saturated_rate) that another leader gets from a follower.
-    pub fn record_rate(&mut self, node: NodeId, leader: NodeId, rate: SaturatedRate, until: Instant) {
+    /// Records what another `leader` reports about its follower `node`. Either may be a follower of this broker.
+    pub fn record_rate(&mut self, node: NodeId, leader: NodeId, report: RateReport) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            follower.reported_rates.insert(leader, (rate, until));
+            follower.reported_rates.insert(leader, report);
         }
-    }
-
-    /// Records the rate at which a broker with an `acks=1` backlog sends to one of its own followers.
-    pub fn record_sent_rate(&mut self, leader: NodeId, node: NodeId, rate: SaturatedRate, until: Instant) {
         if let Some(follower) = self.followers.get_mut(&leader) {
-            follower.sent_rates.insert(node, (rate.bytes_per_second, until));
+            follower.sent_rates.insert(node, report);
         }
     }
 

@@ -91,7 +91,8 @@ fn another_leader_excuses_a_follower_only_if_it_waits_in_the_same_queue() {
             health.record(NodeId(1), carrying(1_000_000, 2), LAG_MAX, now);
 
             let rate = SaturatedRate { bytes_per_second: 100_000_000, ack_millis };
-            health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+            let report = RateReport { rate, has_backlog: false, until: now.after(PERIOD) };
+            health.record_rate(NodeId(0), NodeId(2), report);
         }
         assert_eq!(health.verdicts().any(|(_, verdict)| verdict.is_far_slower), is_marked, "{ack_millis}");
     }
@@ -107,7 +108,8 @@ fn is_marked_while_sending(bytes_per_second: u64) -> bool {
 
         for follower in [NodeId(1), NodeId(2)] {
             let rate = SaturatedRate { bytes_per_second, ack_millis: 600 };
-            health.record_sent_rate(NodeId(0), follower, rate, now.after(PERIOD));
+            let report = RateReport { rate, has_backlog: true, until: now.after(PERIOD) };
+            health.record_rate(follower, NodeId(0), report);
         }
     }
     health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
@@ -117,6 +119,27 @@ fn is_marked_while_sending(bytes_per_second: u64) -> bool {
 fn a_leader_with_an_acks_1_backlog_is_excused_only_if_it_sends_much_more_than_its_judge() {
     let rates = [4_000_000, 1_700_000, 1_200_000, 100_000];
     assert_eq!(rates.map(is_marked_while_sending), [false, false, true, true]);
+}
+
+#[test]
+fn a_follower_is_not_slow_if_its_own_producers_take_its_disk() {
+    for (bytes_per_second, is_marked) in [(1_100_000, false), (400_000, true)] {
+        let mut health = FollowerHealth::default();
+        for interval in 0..30 * 20 {
+            let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+            let is_squeezed = interval >= 10 * 20;
+            let rate = if is_squeezed { 450_000 } else { 1_200_000 };
+            health.record(NodeId(0), carrying(rate, 600), LAG_MAX, now);
+            health.record(NodeId(1), carrying(rate, if is_squeezed { 50 } else { 600 }), LAG_MAX, now);
+
+            let rate = SaturatedRate { bytes_per_second, ack_millis: 100 };
+            let report = RateReport { rate, has_backlog: false, until: now.after(PERIOD) };
+            health.record_rate(NodeId(2), NodeId(0), report);
+        }
+
+        let is_far_slower = health.verdicts().any(|(_, verdict)| verdict.is_far_slower);
+        assert_eq!(is_far_slower, is_marked, "{bytes_per_second}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ::cluster::flow::{FollowerHealth, FollowerSample, SAMPLE_INTERVAL, SaturatedRate};
+use ::cluster::flow::{FollowerHealth, FollowerSample, RateReport, SAMPLE_INTERVAL, SaturatedRate};
 use base::{Instant, NodeId};
 use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario, script};
 
@@ -382,7 +382,8 @@ pub(super) fn busiest_acks_1_leader_is_not_far_slower() {
         health.record(busy, megabyte_after(600), 5 * SECOND, now);
         health.record(other, megabyte_after(2), 5 * SECOND, now);
         for follower in [judge, other] {
-            health.record_sent_rate(busy, follower, sent, now.after(SECOND));
+            let report = RateReport { rate: sent, has_backlog: true, until: now.after(SECOND) };
+            health.record_rate(follower, busy, report);
         }
     }
 

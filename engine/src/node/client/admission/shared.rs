@@ -9,7 +9,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use base::{Instant, NodeId};
-use cluster::flow::{FollowerHealth, FollowerVerdict, ProduceWindow, SaturatedRate};
+use cluster::flow::{FollowerHealth, FollowerVerdict, ProduceWindow, RateReport};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
@@ -66,25 +66,8 @@ impl SharedAdmission {
         lock(&self.health).set_round_trip(node, time);
     }
 
-    pub(in crate::node) fn record_rate(
-        &self,
-        node: NodeId,
-        leader: NodeId,
-        rate: SaturatedRate,
-        until: Instant,
-    ) {
-        lock(&self.health).record_rate(node, leader, rate, until);
-    }
-
-    /// See [`FollowerHealth::record_sent_rate`].
-    pub(in crate::node) fn record_sent_rate(
-        &self,
-        leader: NodeId,
-        node: NodeId,
-        rate: SaturatedRate,
-        until: Instant,
-    ) {
-        lock(&self.health).record_sent_rate(leader, node, rate, until);
+    pub(in crate::node) fn record_rate(&self, node: NodeId, leader: NodeId, report: RateReport) {
+        lock(&self.health).record_rate(node, leader, report);
     }
 
     /// What the samples of all cores show about each follower broker.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{Bug, NodeId, planted};
-use cluster::flow::{FollowerVerdict, SaturatedRate, Slowdown, SlowdownCause};
+use cluster::flow::{FollowerVerdict, RateReport, SaturatedRate, Slowdown, SlowdownCause};
 use metadata::config::LivenessSettings;
 
 use super::disk_health::REPORT_TTL;
@@ -57,10 +57,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Records the rate at which another leader has saturated a follower.
     pub(in crate::node) fn record_saturated_rate(&self, leader: NodeId, broker: NodeId, rate: SaturatedRate) {
         let until = self.context.monotonic().after(REPORT_TTL);
-        self.context.node.admission.record_rate(broker, leader, rate, until);
-        if self.has_unreplicated_acks(leader) {
-            self.context.node.admission.record_sent_rate(leader, broker, rate, until);
-        }
+        let report = RateReport { rate, has_backlog: self.has_unreplicated_acks(leader), until };
+        self.context.node.admission.record_rate(broker, leader, report);
     }
 
     /// Sends a periodic report to the connected brokers.
