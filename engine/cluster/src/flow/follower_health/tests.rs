@@ -161,7 +161,8 @@ fn a_follower_that_is_idle_between_bursts_has_headroom() {
             health.record(NodeId(1), fast, LAG_MAX, now);
 
             let rate = SaturatedRate { bytes_per_second: 1_500_000, ack_millis: 1_000 };
-            health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+            let report = RateReport { rate, has_backlog: false, until: now.after(PERIOD) };
+            health.record_rate(NodeId(0), NodeId(2), report);
         }
         health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
     };
@@ -181,7 +182,8 @@ fn a_follower_with_a_third_of_the_bandwidth_is_far_slower() {
         health.record(NodeId(1), fast, LAG_MAX, now);
 
         let rate = SaturatedRate { bytes_per_second: 1_500_000, ack_millis: 400 };
-        health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+        let report = RateReport { rate, has_backlog: false, until: now.after(PERIOD) };
+        health.record_rate(NodeId(0), NodeId(2), report);
     }
 
     let marked: Vec<_> = health.verdicts().map(|(_, verdict)| verdict.is_far_slower).collect();
