@@ -8,7 +8,7 @@
 //! | 3 | A precondition is not met: disk, limits, kernel or port |
 //! | 4 | Connection failure, authentication failure or timeout |
 //! | 5 | The data check failed |
-//! | 6 | No verdict: the run is invalid or noisy, its bounds leave a limit open, or there are too few pairs |
+//! | 6 | The run is invalid, or an SLO or a comparison is undecided |
 //! | 10 | A comparison found a regression |
 //! | 99 | A service level objective was violated |
 //! | 130 | Interrupted |

@@ -22,16 +22,16 @@ const VERDICTS: [(&str, VerdictStyle); 14] = [
     ("INVALID", VerdictStyle::Bad),
     ("VALID", VerdictStyle::Good),
     ("VIOLATED", VerdictStyle::Bad),
-    ("SLOWER", VerdictStyle::Bad),
-    ("FASTER", VerdictStyle::Good),
+    ("REGRESSION", VerdictStyle::Bad),
+    ("IMPROVEMENT", VerdictStyle::Good),
+    ("PASSED", VerdictStyle::Good),
+    ("PASS", VerdictStyle::Good),
     ("slower", VerdictStyle::Bad),
     ("faster", VerdictStyle::Good),
     ("NOISY", VerdictStyle::Doubtful),
-    ("DISTURBED", VerdictStyle::Doubtful),
     ("GENERATOR-BOUND", VerdictStyle::Doubtful),
     ("NOT ASSESSED", VerdictStyle::Doubtful),
-    ("NO VERDICT", VerdictStyle::Doubtful),
-    ("no verdict", VerdictStyle::Doubtful),
+    ("UNDECIDED", VerdictStyle::Doubtful),
 ];
 
 /// The capabilities of an output stream.
