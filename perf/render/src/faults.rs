@@ -57,7 +57,8 @@ fn happened(step: &FaultCommand, previous: Option<&FaultCommand>) -> String {
 
 fn recovery(faults: &Faults) -> Option<String> {
     match (faults.recovery_s, faults.unrecovered_s()) {
-        (Some(0.0), _) => Some("latency stayed normal".to_owned()),
+        // The pause can still be long: it may have delayed too few records to raise p99, or have been a later spike.
+        (Some(0.0), _) => Some("there was no lasting effect".to_owned()),
         (Some(seconds), _) => Some(format!("latency was normal after {seconds:.0} s")),
         (None, Some(_)) => Some("the load did not recover".to_owned()),
         (None, None) => None,
@@ -136,6 +137,15 @@ mod tests {
         let start = "broker 2 (the controller) was killed at 5 s and restarted at 9 s: the longest pause was 812 ms, p99";
         assert!(text.starts_with(start), "{text}");
         assert!(text.ends_with("normal after 2 s, and 1,200 records were lost and 0 duplicated"), "{text}");
+    }
+
+    #[test]
+    fn a_pause_without_a_recovery_time_is_not_called_normal() {
+        let mut document = report::sample::distributed::run(7).document;
+        document.faults.as_mut().unwrap().recovery_s = Some(0.0);
+
+        let text = answer(&document).unwrap();
+        assert!(text.contains("the longest pause was 812 ms") && !text.contains("normal"), "{text}");
     }
 
     #[test]
