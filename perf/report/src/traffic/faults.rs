@@ -295,7 +295,7 @@ impl FaultCommand {
         };
         let disturbed = onset_s
             .zip(disturbed_s)
-            .map(|(onset, disturbed)| format!("onset after {onset:.1} s · disturbed for {disturbed:.1} s"));
+            .map(|(onset, disturbed)| format!("onset after {onset:.1} s · abnormal for {disturbed:.1} s"));
         let later = unattributed_s
             .filter(|seconds| *seconds > 0.0)
             .map(|seconds| format!("{seconds:.1} s of later spikes not counted"));
