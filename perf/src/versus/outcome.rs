@@ -75,6 +75,7 @@ impl RunOutcome {
         // Rows that only produce skip the data check on purpose.
         let problems = judgement.problems.into_iter().filter(|(kind, _)| *kind != RunProblem::Unchecked);
         notes.extend(problems.map(|(_, evidence)| evidence));
+        notes.extend(report.calculated_note());
 
         if !slot.conditions.noise.is_none() {
             let paths = row.figures.iter().filter_map(|name| Some(&suite.figure.get(name)?.path));

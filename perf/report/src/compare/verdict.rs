@@ -290,6 +290,11 @@ fn warnings(
 ) -> Vec<String> {
     let mut out = choices.warnings.clone();
     out.extend(runs::caveats([("A", a), ("B", b)]));
+    for (name, set) in [("A", a), ("B", b)] {
+        if let Some(note) = set.runs.iter().rev().find_map(|run| run.document.calculated_note()) {
+            out.push(format!("{name}: {note}"));
+        }
+    }
 
     if a.runs.len() != b.runs.len() {
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
