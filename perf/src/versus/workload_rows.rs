@@ -108,7 +108,7 @@ pub(super) fn name_after_value(row: &mut Row) {
 pub(super) fn figures(load: &BrokerLoad) -> Vec<String> {
     let plan = &load.plan;
     let mut figures = match plan.pace {
-        _ if load.faults.list.has_timed() => return texts(FAULT_FIGURES),
+        _ if load.faults.list.has_timed() => return fault_figures(plan),
         _ if !plan.mode.produces() => return texts(["read", "cpu-read"]),
         _ if plan.drains_backlog() => return texts(DRAIN_FIGURES),
         Pace::Open { .. } => vec!["p99", "p50", "p999", "held", "throughput", "read"],
@@ -118,6 +118,15 @@ pub(super) fn figures(load: &BrokerLoad) -> Vec<String> {
     figures.extend((plan.mode == Mode::Both).then_some("end-to-end"));
     figures.push("cpu");
     texts(figures)
+}
+
+/// Returns the figures of a failure test. In a closed loop, a fault also costs throughput.
+fn fault_figures(plan: &Plan) -> Vec<String> {
+    let mut figures = texts(FAULT_FIGURES);
+    if plan.mode.produces() && !matches!(plan.pace, Pace::Open { .. }) {
+        figures.insert(1, "throughput".to_owned());
+    }
+    figures
 }
 
 /// Returns the name and definition of each named group's figures: its latency, and its time in rebalances if it restarts.
@@ -141,7 +150,9 @@ pub(super) fn shown_figures(row: &Row, slots: &[SlotDocument]) -> Vec<String> {
         runs.map(SlotDocument::facts).collect::<Vec<_>>()
     });
     let mut figures = row.figures.clone();
-    let has_choice = row.is_user_workload && figures.iter().any(|name| name == "throughput");
+    let has_figure = |wanted: &str| row.figures.iter().any(|name| name == wanted);
+    // A failure test always leads with its pause.
+    let has_choice = row.is_user_workload && has_figure("throughput") && !has_figure("pause");
     if !has_choice || facts.iter().all(Vec::is_empty) {
         return figures;
     }
@@ -199,6 +210,16 @@ mod tests {
 
         slots[1].conditions.missed_rate = true;
         assert_eq!(shown_figures(&plan.rows[0].row, &slots)[..2], ["throughput", "p99"]);
+    }
+
+    #[test]
+    fn a_closed_loop_with_a_fault_shows_throughput_after_the_pause() {
+        let line = "kafka --workload typical --fault kill@3s,restart@5s -- --rate 0";
+        let plan = ComparisonPlan::parse(line).unwrap();
+        let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
+        slots.iter_mut().for_each(|slot| slot.conditions.closed_loop = true);
+
+        assert_eq!(shown_figures(&plan.rows[0].row, &slots)[..2], ["pause", "throughput"]);
     }
 
     #[test]
