@@ -8,6 +8,7 @@ use text::quantity::DurationArg;
 
 use crate::RunReport;
 use crate::run::document::IntervalDocument;
+use crate::traffic::groups::GroupRow;
 
 /// The fraction by which consumers may miss the rate. It equals the producers' tolerance.
 const GROWTH_SHARE_MAX: f64 = 0.01;
@@ -43,7 +44,12 @@ impl ConsumerProgress {
         let grew = backlog_growth_s(report, &backlog).is_some_and(|growth_s| {
             skipped || latency_growth_s(&report.intervals).is_none_or(|delay_s| delay_s > growth_s / 2.0)
         });
-        let grew = grew || ended_behind(report, &backlog, skipped);
+        let grew = grew
+            || ended_behind(report, &backlog, skipped)
+            || report
+                .per_group
+                .iter()
+                .any(|group| group.in_totals && group_fell_behind(report, group, skipped));
         Some(Self { records_per_s, kept_up: !grew && report.throughput.records_per_s <= capacity })
     }
 }
@@ -70,6 +76,26 @@ fn named_groups(report: &RunReport) -> Option<(f64, Vec<f64>)> {
     let records_per_s = report.throughput.records_per_s - scale * growth / report.throughput.wall_s.max(1e-9);
     let backlog = lag.points.iter().map(|point| scale * point.records as f64).collect();
     Some((records_per_s.max(0.0), backlog))
+}
+
+/// Judges one named group by its own lag, because a large group hides a small one in the mean. For the same reason, the
+/// peak latency confirms the backlog here, and not the mean latency.
+fn group_fell_behind(report: &RunReport, group: &GroupRow, skipped: bool) -> bool {
+    let Some(lag) = &group.lag else { return false };
+    let Some(points) = lag.points.get(..=report.intervals.len()) else { return false };
+    let growth = lag.end_records as f64 - lag.start_records as f64;
+    if growth <= JITTER_RECORDS {
+        return false;
+    }
+
+    let scale = report.throughput.records as f64 / (group.throughput_read.records as f64 + growth);
+    let backlog: Vec<f64> = points.iter().map(|point| scale * point.records as f64).collect();
+
+    let intervals = &report.intervals;
+    let third = intervals.len() / 3;
+    let delay_s = peak_s(&intervals[intervals.len() - third..]) - peak_s(&intervals[..third]);
+    let grew = backlog_growth_s(report, &backlog).is_some_and(|growth_s| skipped || delay_s > growth_s / 2.0);
+    grew || ended_behind(report, &backlog, skipped)
 }
 
 /// Returns the rate at which the consumers of a share group can process records. It caps the reported rate, because
@@ -102,12 +128,14 @@ fn ended_behind(report: &RunReport, backlog: &[f64], skipped: bool) -> bool {
     let excess =
         backlog[report.intervals.len()] - backlog[..=earlier.len()].iter().copied().fold(0.0, f64::max);
     let excess_s = excess / report.throughput.records_per_s;
-    let peak_s = |intervals: &[IntervalDocument]| {
-        intervals.iter().filter_map(|interval| Some(interval.end_to_end_us?.max / 1e6)).fold(0.0, f64::max)
-    };
     excess > JITTER_RECORDS
         && excess_s > FINAL_PAUSE_S.max(GROWTH_SHARE_MAX * report.throughput.wall_s)
         && (skipped || peak_s(last) - peak_s(earlier) > excess_s / 2.0)
+}
+
+/// The highest end-to-end latency in these intervals.
+fn peak_s(intervals: &[IntervalDocument]) -> f64 {
+    intervals.iter().filter_map(|interval| Some(interval.end_to_end_us?.max / 1e6)).fold(0.0, f64::max)
 }
 
 /// The rise of the mean end-to-end latency from the first third to the last; `None` if either has no samples.

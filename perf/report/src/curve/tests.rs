@@ -94,6 +94,25 @@ fn topics_that_a_named_group_does_not_read_do_not_hide_its_lag() {
 }
 
 #[test]
+fn a_large_group_does_not_hide_a_small_one_that_falls_behind() {
+    let kept_up = [0_u64, 5].map(|lag_per_s| {
+        let mut run = crate::sample::distributed::with_named_rows(SYSTEM.run(1_000.0));
+        run.document.consumer_lag = Some(crate::traffic::tail::ConsumerLag::of(0, 1, &run.intervals));
+        for (second, interval) in run.document.intervals.iter_mut().enumerate() {
+            interval.end_to_end_us.as_mut().unwrap().max += second as f64 * 5e5;
+        }
+
+        let points = (0..=10).map(|second| (std::time::Duration::from_secs(second), lag_per_s * second));
+        let small = &mut run.document.per_group[0];
+        small.in_totals = true;
+        small.throughput_read.records = 50;
+        small.lag = Some(crate::traffic::tail::ConsumerLag::from_points(points.collect()));
+        super::consumers::ConsumerProgress::of(&run.document).unwrap().kept_up
+    });
+    assert_eq!(kept_up, [true, false]);
+}
+
+#[test]
 fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
     let recovered = |report: &mut RunReport| {
         (report.intervals[8].records_out, report.intervals[9].records_out) = (0, 1_000);
