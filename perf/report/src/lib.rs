@@ -12,6 +12,7 @@
 //! | [`versus`] | Comparisons with another broker |
 //! | [`index`] | A list of all reports below a directory |
 //! | [`upgrade`] | Parses saved documents, including those of earlier releases |
+//! | [`saved`], `rejudge` | Reads saved comparisons, and judges those of earlier releases again |
 //! | [`folder`] | Protects the user's files in an output directory |
 //! | [`identity`] | How reports name a run and its target |
 //!
@@ -32,9 +33,11 @@ pub mod identity;
 pub mod index;
 pub mod judge;
 pub mod latency;
+mod rejudge;
 pub mod run;
 #[cfg(feature = "sample-reports")]
 pub mod sample;
+pub mod saved;
 pub mod traffic;
 pub mod upgrade;
 pub mod versus;

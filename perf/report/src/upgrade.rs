@@ -4,8 +4,6 @@
 //! value in older documents to the `complete_` function of its document. `tools/tests/data` has reports of each
 //! release.
 
-mod findings;
-
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -136,11 +134,10 @@ pub(crate) fn complete_comparison(comparison: &mut Value) {
     for side in ["a", "b"] {
         add(comparison, side, json!({ "saturated": false }));
     }
-    findings::judge_comparison_again(comparison);
 }
 
 /// Completes a `versus.json`.
-pub fn complete_versus(versus: &mut Value) {
+pub(crate) fn complete_versus(versus: &mut Value) {
     add(versus, "", json!({ "hosts": [] }));
     add(versus, "hosts", json!({ "health": HostHealth::default() }));
     visit(versus, "rows", &mut complete_row);
@@ -156,7 +153,6 @@ pub(crate) fn complete_row(row: &mut Value) {
     visit(row, "slots", &mut complete_slot);
     visit(row, "unpinned", &mut complete_slot);
     add(row, "results", json!({ "ours_runs": { "marks": [] }, "theirs_runs": { "marks": [] } }));
-    findings::judge_row_again(row);
 }
 
 fn complete_slot(slot: &mut Value) {
@@ -180,7 +176,7 @@ fn add(document: &mut Value, path: &str, added: impl Serialize) {
 }
 
 /// Calls `edit` on each object at the dotted `path`. A list on the way stands for all of its elements.
-fn visit(value: &mut Value, path: &str, edit: &mut dyn FnMut(&mut Value)) {
+pub(crate) fn visit(value: &mut Value, path: &str, edit: &mut dyn FnMut(&mut Value)) {
     let (key, rest) = path.split_once('.').unwrap_or((path, ""));
     match value {
         Value::Array(elements) => elements.iter_mut().for_each(|element| visit(element, path, edit)),
@@ -424,7 +420,7 @@ mod tests {
         ];
 
         let old: VersusReport =
-            parse(&without(&versus::sample::document(), &newer), complete_versus).unwrap();
+            parse(&without(&versus::sample::document(), &newer), crate::saved::complete_versus).unwrap();
         let findings: Vec<Finding> = old.rows[0].results.iter().map(|result| result.finding).collect();
         assert_eq!(findings, [Finding::Pass, Finding::Improvement]);
     }

@@ -6,8 +6,8 @@ use anyhow::Context;
 use clap::Args;
 use render::page::{self, Banner};
 use report::compare::runs::RunSet;
-use report::compare::{saved_sweep, verdict};
-use report::{curve, folder, run, versus};
+use report::compare::saved_sweep;
+use report::{curve, folder, run, saved};
 use text::exit;
 
 use super::input::read_runs;
@@ -21,9 +21,9 @@ pub(super) struct PageArgs {
 pub(super) fn run(args: &PageArgs) -> anyhow::Result<()> {
     let dir = &args.dir;
     let html = if dir.join("versus.json").is_file() {
-        page::versus(&versus::document::read(dir)?, dir, &Banner::None)
+        page::versus(&saved::read_versus(dir)?, dir, &Banner::None)
     } else if dir.join("comparison.json").is_file() {
-        let document = verdict::read(&dir.join("comparison.json"))?;
+        let document = saved::read_comparison(&dir.join("comparison.json"))?;
         page::comparison(&document, &read_runs(&dir.join("a"))?, &read_runs(&dir.join("b"))?, dir)
     } else if let Some(sweep) = saved_sweep::read(dir) {
         let mut sets = Vec::new();

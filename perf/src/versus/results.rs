@@ -44,13 +44,13 @@ impl<'a> ComparisonResults<'a> {
         folder::claim(out, "table.md").map_err(UsageError::because)?;
         let text = std::fs::read_to_string(out.join("versus.json")).unwrap_or_default();
         let earlier: Option<VersusReport> =
-            report::upgrade::parse(text.as_bytes(), report::upgrade::complete_versus).ok();
+            report::upgrade::parse(text.as_bytes(), report::saved::complete_versus).ok();
         let mut report = empty_report(plan, machine);
         // A row's own file is authoritative, so that deleting its directory repeats the row.
         let earlier_names = earlier.iter().flat_map(|earlier| &earlier.rows).map(|row| &row.name);
         for name in earlier_names.chain(plan.suite.row.iter().map(|row| &row.name)) {
             if report.rows.iter().all(|row| row.name != *name) {
-                report.rows.extend(document::read_row(&out.join(name).join("row.json"))?);
+                report.rows.extend(report::saved::read_row(&out.join(name).join("row.json"))?);
             }
         }
         let is_selected = |row: &RowDocument| plan.rows.iter().any(|selected| selected.row.name == row.name);
@@ -282,7 +282,7 @@ mod tests {
         document::write(&out.path().join("depth1/row.json"), &saved["rows"][0]).unwrap();
         document::write(&out.path().join("versus.json"), &saved).unwrap();
 
-        assert_eq!(document::read(out.path()).unwrap().rows[0].slots.len(), 10);
+        assert_eq!(report::saved::read_versus(out.path()).unwrap().rows[0].slots.len(), 10);
         let results = ComparisonResults::open(&plan, out.path(), earlier.machine).unwrap();
         let left = schedule::runs(&plan, |row, pair, side| results.is_done(row, pair, side));
         assert_eq!(left.iter().map(|run| run.pair).collect::<Vec<_>>(), [6, 6]);

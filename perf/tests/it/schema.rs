@@ -168,7 +168,8 @@ fn the_metrics_are_exactly_the_numbers_of_a_report() {
             assert!(accepted.contains(path), "{path} is missing from numbers.rs");
         }
     }
-    for path in &accepted {
-        assert!(keys.get(path).is_some_and(|value| value.is_number() || value.is_null()), "{path}");
-    }
+
+    let is_number = |path: &String| keys.get(path).is_some_and(|value| value.is_number() || value.is_null());
+    let others: Vec<_> = accepted.iter().filter(|path| !is_number(path)).collect();
+    assert!(others.is_empty(), "numbers.rs lists {others:#?}, which are not numbers");
 }

@@ -138,7 +138,7 @@ fn document_without_hosts_conditions_and_ranges_still_renders() {
     }
     let (dir, mut document, _) = drawn(|_| {});
     strip(&mut document);
-    let document = upgrade::parse(document.to_string().as_bytes(), upgrade::complete_versus);
+    let document = upgrade::parse(document.to_string().as_bytes(), report::saved::complete_versus);
     let page = page::versus(&document.expect("a document"), dir.path(), &page::Banner::None);
     assert!(page.contains("rows.0.results.0.times_better.median_ratio"));
 }

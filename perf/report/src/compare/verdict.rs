@@ -2,9 +2,7 @@
 //! from it.
 
 use std::cmp::Reverse;
-use std::path::Path;
 
-use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use text::exit;
@@ -19,12 +17,9 @@ use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::judge::{Figure, Finding, LimitVerdict, RunFacts, is_usual};
 use crate::latency::figures::Percentiles;
-use crate::upgrade;
 
 /// Schema version of the comparison document.
 pub const COMPARISON_SCHEMA_VERSION: u32 = 2;
-
-const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A comparison and its supporting data.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -373,22 +368,4 @@ impl ComparisonDocument {
     pub fn exit_code(&self) -> u8 {
         self.finding.exit_code()
     }
-}
-
-/// Reads a `comparison.json`.
-///
-/// # Errors
-/// If the file is missing or invalid, or has an unknown schema version.
-pub fn read(file: &Path) -> anyhow::Result<ComparisonDocument> {
-    let json = text::input::read(file, FILE_BYTES_MAX)?;
-    let document: ComparisonDocument = upgrade::parse(json.as_bytes(), upgrade::complete_comparison)
-        .with_context(|| format!("{} is not a valid comparison", file.display()))?;
-
-    let version = document.schema_version;
-    ensure!(
-        (1..=COMPARISON_SCHEMA_VERSION).contains(&version),
-        "{} has unsupported schema version {version}",
-        file.display()
-    );
-    Ok(document)
 }

@@ -194,7 +194,7 @@ impl IndexEntry {
         let badge = match sweep.exit_code {
             Some(exit::DATA_CHECK) => ("bad", "DATA CHECK FAILED"),
             _ if !sweep.failures.is_empty() => ("bad", "VALUE FAILED"),
-            Some(exit::SLO) => ("bad", "SLO NOT MET"),
+            Some(exit::SLO) => ("bad", "SLO VIOLATED"),
             Some(exit::INVALID) => ("warn", "UNDECIDED"),
             _ => ("plain", "MEASURED"),
         };

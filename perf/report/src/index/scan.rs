@@ -12,9 +12,7 @@ use serde::Serialize;
 use super::entry::{IndexEntry, ReportKind};
 use crate::compare::saved_sweep;
 use crate::compare::trend::history::read_report;
-use crate::compare::verdict;
-use crate::versus::document;
-use crate::{curve, folder};
+use crate::{curve, folder, saved};
 
 /// The maximum number of reports, which keeps the page below about 25 MB.
 const ENTRIES_MAX: usize = 20_000;
@@ -165,7 +163,7 @@ fn summarize(dir: &Path, file: &Path, kind: ReportKind) -> anyhow::Result<IndexE
         ReportKind::Sweep => {
             IndexEntry::of_sweep(&saved_sweep::read(dir).context("sweep.json is not a valid sweep")?)
         }
-        ReportKind::Versus => IndexEntry::of_versus(&document::read(dir)?),
-        ReportKind::Comparison => IndexEntry::of_comparison(&verdict::read(file)?),
+        ReportKind::Versus => IndexEntry::of_versus(&saved::read_versus(dir)?),
+        ReportKind::Comparison => IndexEntry::of_comparison(&saved::read_comparison(file)?),
     })
 }

@@ -27,7 +27,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("broker.nodes[]", "acknowledge_us commit_wait_us held_us id"),
     ("broker.nodes[].cores[]", CORE),
     ("broker.nodes[].sent_bytes", SENT_BYTES),
-    ("broker.placement[]", "broker physical_cores"),
+    ("broker.placement[]", "broker"),
     ("broker.shards[]", "broker count spare_cpus"),
     ("catch_up", THROUGHPUT),
     ("check", "acked corrupt duplicate expired foreign lost read redelivered reordered sent unchecked"),

@@ -4,6 +4,7 @@ pub mod drain;
 pub mod events;
 pub mod faults;
 pub mod generator;
+mod group_notes;
 pub mod groups;
 pub mod send_delay;
 pub mod tail;

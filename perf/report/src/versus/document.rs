@@ -17,7 +17,6 @@ use crate::run::document::RunReport;
 
 pub use super::conditions::RunConditions;
 pub use crate::host::health::HostHealth;
-use crate::upgrade;
 
 /// Schema version of `versus.json`. It is incremented when a documented key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 2;
@@ -473,34 +472,4 @@ pub fn write<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> {
     let beside = path.with_extension("json.new");
     std::fs::write(&beside, text).with_context(|| format!("cannot write {}", beside.display()))?;
     std::fs::rename(&beside, path).with_context(|| format!("cannot write {}", path.display()))
-}
-
-/// Reads a finished row. Returns `None` if `path` does not exist.
-pub fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => Ok(Some(
-            upgrade::parse(text.as_bytes(), upgrade::complete_row)
-                .with_context(|| path.display().to_string())?,
-        )),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(e).with_context(|| path.display().to_string()),
-    }
-}
-
-/// Reads `versus.json` from `dir`.
-///
-/// # Errors
-/// If the file is missing or invalid, or has an unknown schema version.
-pub fn read(dir: &Path) -> anyhow::Result<VersusReport> {
-    let path = dir.join("versus.json");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let document: VersusReport = upgrade::parse(text.as_bytes(), upgrade::complete_versus)
-        .with_context(|| path.display().to_string())?;
-    anyhow::ensure!(
-        (1..=SCHEMA_VERSION).contains(&document.schema_version),
-        "{} has schema version {}; this program reads {SCHEMA_VERSION}",
-        path.display(),
-        document.schema_version
-    );
-    Ok(document)
 }

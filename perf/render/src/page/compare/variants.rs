@@ -237,13 +237,13 @@ mod tests {
         });
         assert!(
             !crate::page::sweep("rate", &sets, dir.path(), &crate::page::Banner::None)
-                .contains("SLO NOT MET")
+                .contains("SLO VIOLATED")
         );
 
         let slo = report::sample::distributed::run(7).document.slo.remove(0);
         sets[1].runs[0].document.slo = vec![SloResult { held: false, ..slo }];
         let html = crate::page::sweep("rate", &sets, dir.path(), &crate::page::Banner::None);
-        for expected in ["SLO NOT MET", "not met with rate=5000. ", "MB/s (rate=5000, invalid)"] {
+        for expected in ["SLO VIOLATED", "not met with rate=5000. ", "MB/s (rate=5000, invalid)"] {
             assert!(html.contains(expected), "{expected}");
         }
     }

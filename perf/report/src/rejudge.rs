@@ -4,12 +4,12 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::visit;
 use crate::compare::metric;
 use crate::compare::stats::{self, BetterDirection, Comparison};
 use crate::compare::threshold::{self, Thresholds};
 use crate::compare::verdict::{self, CandidateFailure};
 use crate::judge::{self, Finding, Reason};
+use crate::upgrade::visit;
 use crate::versus::document::{self, SlotDocument};
 use crate::versus::result::times_better;
 
@@ -29,7 +29,7 @@ const SAVED_REASONS: [(&str, Option<Reason>); 9] = [
     ("noise", None),
 ];
 
-pub(super) fn judge_comparison_again(comparison: &mut Value) {
+pub(crate) fn judge_comparison_again(comparison: &mut Value) {
     // Only those releases saved their noise floors.
     if comparison.get("noise").is_none() {
         return;
@@ -57,7 +57,7 @@ pub(super) fn judge_comparison_again(comparison: &mut Value) {
     }
 }
 
-pub(super) fn judge_row_again(row: &mut Value) {
+pub(crate) fn judge_row_again(row: &mut Value) {
     let Ok(slots) = Vec::<SlotDocument>::deserialize(&row["slots"]) else { return };
 
     visit(row, "results", &mut |result| {
@@ -123,7 +123,8 @@ fn set(object: &mut Value, keys: Value) {
 mod tests {
     use super::*;
     use crate::compare::verdict::ComparisonDocument;
-    use crate::upgrade::{complete_comparison, complete_versus, parse};
+    use crate::saved::{complete_comparison, complete_versus};
+    use crate::upgrade::parse;
     use crate::versus::document::VersusReport;
     use crate::versus::sample;
 
