@@ -15,6 +15,12 @@ fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
 
 /// Runs a benchmark that keeps its data and report in `dir`. `args` must set the duration.
 pub(crate) fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
+    // Accept an invalid run (exit code 6), because other tests on the machine can delay the generator.
+    bench_exiting_with(&[0, 6], dir, args)
+}
+
+/// Like [`bench_with`], for a run that must end with one of these exit codes.
+pub(crate) fn bench_exiting_with(codes: &[i32], dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
     let (data, out) = (dir.join("data"), dir.join("run"));
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(["bench", "--json"])
@@ -26,8 +32,7 @@ pub(crate) fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Valu
         .output()
         .expect("the binary runs");
     let said = String::from_utf8_lossy(&output.stderr);
-    // Accept an invalid run (exit code 6), because other tests on the machine can delay the generator.
-    assert!(matches!(output.status.code(), Some(0 | 6)), "{:?} {said}", output.status);
+    assert!(output.status.code().is_some_and(|code| codes.contains(&code)), "{:?} {said}", output.status);
     assert_eq!(std::fs::read_dir(&data).expect("perf/data").count(), 0, "the data is gone");
     let report = serde_json::from_slice(&output.stdout).expect("report.json");
     (output, report)

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::bench::{bench_with, is_clean};
+use crate::bench::{bench_exiting_with, bench_with, is_clean};
 use crate::bench_dir::directory;
 
 #[test]
@@ -37,7 +37,7 @@ fn scheduled_commands_run_in_time_order_and_their_stall_is_reported() {
 fn a_killed_broker_is_restarted_and_rejoins_the_isrs() {
     let dir = directory();
     let line = "--nodes 3 --rate 500 --warmup 0s --duration 8s --fault kill@1s,restart@3s --slo pause<1ms";
-    let (output, report) = bench_with(dir.path(), &line.split(' ').collect::<Vec<_>>());
+    let (output, report) = bench_exiting_with(&[99], dir.path(), &line.split(' ').collect::<Vec<_>>());
     assert_eq!(report["check"]["verdict"], "passed");
 
     let faults = &report["faults"];

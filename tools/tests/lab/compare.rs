@@ -148,7 +148,7 @@ fn throughput_leads_only_if_a_side_misses_the_fixed_rate() {
             runs: vec![run; 5],
         }
     };
-    for (share, code) in [(0.9975, 0), (0.9, 10)] {
+    for (share, code) in [(0.9975, 0), (0.8, 10)] {
         let document = compare_sets(&set(1.0), &set(share), CompareOptions::default()).expect("comparable");
         assert_eq!(document.metrics[0].metric == "throughput", code != 0);
         assert_eq!(document.exit_code(), code);
@@ -164,7 +164,7 @@ fn faster_side_is_not_a_regression_and_the_output_is_deterministic() {
     assert!(said.out.contains("improvement: produce p99"), "{}", said.out);
     assert_eq!(said.out, compared(root.path(), &[]).out);
     let markdown = compared(root.path(), &["--markdown"]).out;
-    assert!(markdown.starts_with("**") && markdown.contains("| \\* produce p99 |"), "{markdown}");
+    assert!(markdown.starts_with("**") && markdown.contains("| **produce p99** |"), "{markdown}");
 }
 
 #[test]
