@@ -249,8 +249,18 @@ impl RunningCluster {
     /// # Errors
     /// If the broker or its host has failed, the action takes too long, or `stop` is set.
     pub fn control(&self, id: i32, action: ProcessAction, stop: &AtomicBool) -> anyhow::Result<()> {
+        self.begin(id, action, stop)?;
+        self.await_effect(id, action, stop)
+    }
+
+    /// The first half of [`Self::control`], which does not wait.
+    pub fn begin(&self, id: i32, action: ProcessAction, stop: &AtomicBool) -> anyhow::Result<()> {
+        self.member(id).with_context(|| format!("there is no broker {id}"))?.control(action, stop)
+    }
+
+    /// The second half of [`Self::control`].
+    pub fn await_effect(&self, id: i32, action: ProcessAction, stop: &AtomicBool) -> anyhow::Result<()> {
         let member = self.member(id).with_context(|| format!("there is no broker {id}"))?;
-        member.control(action, stop)?;
 
         let is_done = || match action {
             ProcessAction::Kill | ProcessAction::Terminate => member.has_exited(stop),

@@ -37,7 +37,7 @@ fn scheduled_commands_run_in_time_order_and_their_stall_is_reported() {
 fn a_killed_broker_is_restarted_and_rejoins_the_isrs() {
     let dir = directory();
     let line = "--nodes 3 --rate 500 --warmup 0s --duration 8s --fault kill@1s,restart@3s --slo pause<1ms";
-    let (output, report) = bench_exiting_with(&[99], dir.path(), &line.split(' ').collect::<Vec<_>>());
+    let (_, report) = bench_exiting_with(&[99], dir.path(), &line.split(' ').collect::<Vec<_>>());
     assert_eq!(report["check"]["verdict"], "passed");
 
     let faults = &report["faults"];
@@ -49,7 +49,19 @@ fn a_killed_broker_is_restarted_and_rejoins_the_isrs() {
     assert!(faults["timeouts"].to_string().contains("broker.session.timeout.ms=500"), "{faults}");
 
     assert_eq!((&report["slo"][0]["value"], &report["slo"][0]["held"]), (&faults["pause_ms"], &false.into()));
-    assert!(String::from_utf8_lossy(&output.stdout).contains("was killed at"));
+    assert!(std::fs::read_to_string(dir.path().join("run/index.html")).unwrap().contains("was killed at"));
+}
+
+#[test]
+fn every_restart_runs_after_all_brokers_were_killed() {
+    let dir = directory();
+    let line = "--nodes 3 --rate 300 --warmup 0s --duration 20s \
+                --fault kill:1@1s,kill:2@2s,kill:3@3s,restart:1@4s,restart:2@5s,restart:3@6s";
+    let (_, report) = bench_with(dir.path(), &line.split(' ').collect::<Vec<_>>());
+
+    let steps = report["faults"]["commands"].as_array().unwrap();
+    assert!(steps.len() == 6 && steps.iter().all(|step| step["took_s"].is_f64()), "{steps:?}");
+    assert_eq!(report["check"]["verdict"], "passed");
 }
 
 #[test]

@@ -34,6 +34,8 @@ pub(super) struct BrokerControl<'a> {
     topics: Vec<String>,
     /// These brokers get no requests, because a frozen one would not respond.
     down: BTreeSet<i32>,
+    /// These restarted brokers cannot serve until a majority is running.
+    starting: Vec<i32>,
     /// Ends every wait.
     stop: &'a AtomicBool,
 }
@@ -45,7 +47,7 @@ impl<'a> BrokerControl<'a> {
         down: Option<i32>,
         stop: &'a AtomicBool,
     ) -> Self {
-        BrokerControl { cluster, topics, down: down.into_iter().collect(), stop }
+        BrokerControl { cluster, topics, down: down.into_iter().collect(), starting: Vec::new(), stop }
     }
 
     /// Applies `action` to broker `id`, and waits until it has taken effect.
@@ -55,7 +57,10 @@ impl<'a> BrokerControl<'a> {
             FaultAction::Kill => control(ProcessAction::Kill)?,
             FaultAction::Stop | FaultAction::Down => control(ProcessAction::Terminate)?,
             FaultAction::Freeze => control(ProcessAction::Freeze)?,
-            FaultAction::Restart => control(ProcessAction::Start)?,
+            FaultAction::Restart => {
+                self.cluster.begin(id, ProcessAction::Start, self.stop)?;
+                self.starting.push(id);
+            }
             FaultAction::Resume => control(ProcessAction::Resume)?,
             FaultAction::RollingRestart => {
                 control(ProcessAction::Terminate)?;
@@ -66,8 +71,16 @@ impl<'a> BrokerControl<'a> {
 
         if action.takes_broker_down() {
             self.down.insert(id);
+            self.starting.retain(|other| *other != id);
         } else {
             self.down.remove(&id);
+        }
+
+        // Without a quorum, this wait would keep the later repairs from ever running.
+        if 2 * self.up().count() > self.cluster.addresses.len() {
+            for id in self.starting.drain(..) {
+                self.cluster.await_effect(id, ProcessAction::Start, self.stop)?;
+            }
         }
         Ok(())
     }

@@ -43,7 +43,18 @@ fn pause_ms(faults: &Faults, report: &RunReport) -> Option<f64> {
     periods.filter_map(max_us).chain(of_run).chain(of_failover).reduce(f64::max).map(|us| us / 1e3)
 }
 
-/// Merges the intervals in which a step ran, the load had not recovered from one, or an ISR was not full.
+/// Whether a broker had been taken down and not yet repaired at `at_s`.
+fn has_broker_down(steps: &[FaultCommand], at_s: f64) -> bool {
+    let earlier = steps.iter().filter(|step| step.started_s.is_some_and(|started_s| started_s <= at_s));
+    let actions = earlier.filter_map(|step| step.action);
+
+    let faults = actions.clone().filter(|action| action.takes_broker_down()).count();
+    let repairs =
+        actions.filter(|action| matches!(action, FaultAction::Restart | FaultAction::Resume)).count();
+    faults > repairs
+}
+
+/// Merges the intervals in which a step ran, a broker was down, the load had not recovered from one, or an ISR was not full.
 fn degraded(
     steps: &[FaultCommand],
     readings: &[ReplicaPoint],
@@ -61,7 +72,8 @@ fn degraded(
             step.started_s.is_some_and(|at_s| at_s < end_s && at_s + length_s > start_s + 1e-6)
         };
         let latest = readings[..readings.partition_point(|point| point.at_s < end_s)].last();
-        if !steps.iter().any(overlaps) && latest.is_none_or(|point| point.under_replicated == 0) {
+        let has_full_isrs = latest.is_none_or(|point| point.under_replicated == 0);
+        if has_full_isrs && !steps.iter().any(overlaps) && !has_broker_down(steps, start_s) {
             continue;
         }
 
@@ -174,6 +186,8 @@ mod tests {
             ("kill@11s,restart@12s", ".L.........P..", "...........u..", 700.0, 2.0, Some(1.0), Some(0.75)),
             // The ISRs are still full only because the cluster has not noticed.
             ("kill@3s", "...PP", ".....", 700.0, 2.0, None, None),
+            // A second with normal latency and a stale reading counts too, because the broker is down.
+            (kill, "...P........", ".....uuuu...", 700.0, 6.0, Some(1.0), Some(2.75)),
             ("freeze@3s,resume@5s", "...PPL..", "........", 900.0, 3.0, Some(3.0), Some(0.0)),
             ("rolling-restart@3s", "...s.s.s.", "...u.....", 8.0, 3.0, Some(0.0), Some(0.5)),
             ("down", "sss", "uuu", 8.0, 3.0, None, None),
