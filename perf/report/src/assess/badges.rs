@@ -6,6 +6,7 @@ use text::units;
 use super::judgement::RunProblem;
 use crate::RunReport;
 use crate::broker::backlog::GROWING_BACKLOG;
+use crate::compare::metric;
 use crate::judge::LimitVerdict;
 use crate::run::data::{SloResult, Verdict};
 
@@ -68,10 +69,11 @@ impl RunReport {
                 Severity::Warn => "NOT ASSESSED",
                 Severity::Bad => "VIOLATED",
             };
+            let unit = metric::lookup(&slo.key).map(|(_, spec)| spec.unit).unwrap_or_default();
             let actual = match slo.value {
                 None => "not measured, or too few samples".to_string(),
-                Some(us) if slo.key.contains("_us.") && !slo.key.ends_with(".count") => {
-                    units::with_unit(us, "us")
+                Some(time) if matches!(unit.as_str(), "µs" | "us" | "ms" | "s") => {
+                    units::with_unit(time, &unit)
                 }
                 Some(value) if value >= 1.0 => ((value * 1e3).round() / 1e3).to_string(),
                 Some(value) => value.to_string(),

@@ -15,6 +15,7 @@ use crate::latency::percentile::Percentile;
 use crate::latency::quantile::{P50, P99, STANDARD_PERCENTILES};
 use crate::run::data::{BrokerFacts, MachineFingerprint, SloResult};
 use crate::run::document::Durability;
+use crate::traffic::faults::FaultAction;
 
 /// Schema version of `curve.json`. It is incremented when a key is removed or changes its meaning.
 pub const CURVE_SCHEMA_VERSION: u32 = 1;
@@ -53,6 +54,8 @@ pub struct CurveDocument {
     pub labels: BTreeMap<String, String>,
     /// The planned duration of each trial's measurement.
     pub trial_s: Option<f64>,
+    /// The built-in faults and repairs of each trial, if there were any.
+    pub faults: Option<Vec<FaultAction>>,
     /// How a captured workload differs from its source.
     pub workload_approximations: Vec<String>,
     /// Start time, in milliseconds since the Unix epoch.
@@ -128,6 +131,10 @@ impl CurveDocument {
             workload: run.workload.clone(),
             labels: run.labels.clone(),
             trial_s: Some(run.duration_s),
+            faults: run
+                .faults
+                .as_ref()
+                .map(|faults| faults.commands.iter().filter_map(|step| step.action).collect()),
             workload_approximations: run.workload_approximations.clone(),
             started_unix_ms: run.started_unix_ms,
             command_line: run.command_line.clone(),
@@ -161,6 +168,14 @@ impl CurveDocument {
             None if self.status() == RateStatus::Failed => format!("No tested rate {meets}is sustainable"),
             None => "No rate could be assessed".to_string(),
         };
+        let faults = match self.faults.as_deref().unwrap_or_default() {
+            [] => String::new(),
+            [FaultAction::Down] => " with one broker down".to_string(),
+            actions => {
+                let names: Vec<&str> = actions.iter().map(|action| action.name()).collect();
+                format!(" despite faults ({})", names.join(", "))
+            }
+        };
         let is_search = self.kind == CurveKind::Search;
         let early = if is_search && is_futile(&self.points) {
             "; the search ended early because the same interference would affect other rates"
@@ -180,7 +195,7 @@ impl CurveDocument {
             range: CapacityRange::of(&self.points),
             next_records_per_s: next.map(|point| point.records_per_s),
             stopped_by: next.and_then(|point| point.stopped_by),
-            sentence: format!("{start}{condition}; {}{early}{quota}", self.next_rate_verdict()),
+            sentence: format!("{start}{faults}{condition}; {}{early}{quota}", self.next_rate_verdict()),
         };
         self.found = is_search.then(|| self.sustainable.clone());
     }

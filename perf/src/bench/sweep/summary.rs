@@ -75,8 +75,23 @@ fn advice(document: &CurveDocument) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use report::sample;
+    use report::traffic::faults::{FaultAction, FaultCommand};
 
     use super::*;
+
+    #[test]
+    fn a_search_with_a_broker_down_says_so_first() {
+        let mut run = sample::distributed::run(7).document;
+        let down = FaultCommand { action: Some(FaultAction::Down), ..FaultCommand::default() };
+        run.faults.as_mut().expect("the sample has faults").commands = vec![down];
+
+        let mut document = CurveDocument::new(&run);
+        document.points = vec![CurvePoint { records_per_s: 1e3, held: true, ..CurvePoint::default() }];
+        document.conclude();
+
+        let text = summary(&document);
+        assert!(text.lines().next().unwrap().contains("is sustainable with one broker down"), "{text}");
+    }
 
     #[test]
     fn a_search_leads_with_its_result_and_lists_only_the_deciding_rates() {
