@@ -163,7 +163,7 @@ struct Performance {
     load: f64,
     /// The highest drain rate that another leader reports.
     elsewhere: f64,
-    /// The highest rate that the follower reports as a leader, which it stores too.
+    /// The highest rate that the follower reports as a leader, unless the queue is on this link alone. It includes catch-up copies.
     as_leader: f64,
     /// The mean time until an acknowledgement, in seconds and without the round trip.
     ack_time: f64,
@@ -281,8 +281,10 @@ impl Follower {
         let alike = rates.filter(|rate| rate.ack_millis as f64 * QUEUE_RATIO > ack_millis);
         self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
 
+        // The follower's own load cannot explain a queue on this link. Without a report, there may be no other leader.
+        let is_on_this_link = !self.reported_rates.is_empty() && self.performance.elsewhere == 0.0;
         let sent = self.sent_rates.values().map(|report| report.rate.bytes_per_second);
-        self.performance.as_leader = sent.max().unwrap_or(0) as f64;
+        self.performance.as_leader = if is_on_this_link { 0.0 } else { sent.max().unwrap_or(0) as f64 };
     }
 
     /// Whether this broker replicates much more than the leader that judges it. Nothing limits `acks=1` records, so they fill its

@@ -121,25 +121,41 @@ fn a_leader_with_an_acks_1_backlog_is_excused_only_if_it_sends_much_more_than_it
     assert_eq!(rates.map(is_marked_while_sending), [false, false, true, true]);
 }
 
+/// Whether a follower is marked after its rate has dropped, while it replicates `as_leader` bytes per second to another
+/// broker, whose own requests to it take `other_ack_millis`, if it sends any.
+fn is_marked_when_squeezed(as_leader: u64, other_ack_millis: Option<u64>) -> bool {
+    let mut health = FollowerHealth::default();
+    for interval in 0..30 * 20 {
+        let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+        let is_squeezed = interval >= 10 * 20;
+        let rate = if is_squeezed { 450_000 } else { 1_200_000 };
+        health.record(NodeId(0), carrying(rate, 600), LAG_MAX, now);
+        health.record(NodeId(1), carrying(rate, if is_squeezed { 50 } else { 600 }), LAG_MAX, now);
+
+        let report = |bytes_per_second, ack_millis| RateReport {
+            rate: SaturatedRate { bytes_per_second, ack_millis },
+            has_backlog: false,
+            until: now.after(PERIOD),
+        };
+        health.record_rate(NodeId(1), NodeId(0), report(as_leader, 100));
+        if let Some(ack_millis) = other_ack_millis {
+            health.record_rate(NodeId(0), NodeId(1), report(450_000, ack_millis));
+        }
+    }
+    health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
+}
+
 #[test]
 fn a_follower_is_not_slow_if_its_own_producers_take_its_disk() {
-    for (bytes_per_second, is_marked) in [(1_100_000, false), (400_000, true)] {
-        let mut health = FollowerHealth::default();
-        for interval in 0..30 * 20 {
-            let now = Instant(1).after(SAMPLE_INTERVAL * interval);
-            let is_squeezed = interval >= 10 * 20;
-            let rate = if is_squeezed { 450_000 } else { 1_200_000 };
-            health.record(NodeId(0), carrying(rate, 600), LAG_MAX, now);
-            health.record(NodeId(1), carrying(rate, if is_squeezed { 50 } else { 600 }), LAG_MAX, now);
-
-            let rate = SaturatedRate { bytes_per_second, ack_millis: 100 };
-            let report = RateReport { rate, has_backlog: false, until: now.after(PERIOD) };
-            health.record_rate(NodeId(2), NodeId(0), report);
-        }
-
-        let is_far_slower = health.verdicts().any(|(_, verdict)| verdict.is_far_slower);
-        assert_eq!(is_far_slower, is_marked, "{bytes_per_second}");
+    for other_ack_millis in [Some(600), None] {
+        assert!(!is_marked_when_squeezed(1_100_000, other_ack_millis));
+        assert!(is_marked_when_squeezed(400_000, other_ack_millis));
     }
+}
+
+#[test]
+fn its_own_producers_do_not_excuse_a_follower_behind_one_narrow_path() {
+    assert!(is_marked_when_squeezed(1_100_000, Some(50)));
 }
 
 #[test]
