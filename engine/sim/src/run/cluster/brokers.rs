@@ -141,6 +141,18 @@ impl Brokers {
         nodes.iter().flatten().flat_map(|node| &node.cores).any(|core| core.shard.stats().disk_level > 0)
     }
 
+    /// Whether the partition's leader keeps a running follower out of the ISR after a full disk or a hung shard.
+    pub(super) fn has_follower_on_probation(&self, partition: &Partition) -> bool {
+        let Some((_, state)) = self.partition(partition) else { return false };
+        let nodes = self.nodes.borrow();
+        let running = |node: NodeId| nodes[node.0 as usize - 1].as_ref();
+        let Some(leader) = state.leader.and_then(running) else { return false };
+
+        let mut outside =
+            state.replicas.iter().filter(|node| !state.isr.contains(node) && running(**node).is_some());
+        outside.any(|node| leader.cores.iter().any(|core| core.replicas.is_on_probation(*node)))
+    }
+
     /// Returns the number of closed segments that the running brokers have copied from leaders since they started.
     pub(super) fn adopted(&self) -> u64 {
         let nodes = self.nodes.borrow();

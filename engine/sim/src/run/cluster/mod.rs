@@ -42,7 +42,7 @@
 //! - A transaction is atomic across its partitions and its offset commit.
 //! - Replicas hold the same bytes at the same offset.
 //! - Within [`REST`] after faults stop, all replicas are in the ISR and on their assigned brokers, and each high
-//!   watermark has reached the log end.
+//!   watermark has reached the log end. Only a follower's probation after a full disk or a hung shard extends that time.
 //! - A clean restart sets nothing aside.
 //! - A broker starts on a full disk, unless other files have taken its reserve.
 

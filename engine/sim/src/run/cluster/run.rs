@@ -32,6 +32,9 @@ use crate::run::topic::CheckResult;
 /// The time within which a cluster must stabilize after all faults end.
 pub const REST: Duration = Duration::from_secs(30);
 
+/// The time within which a follower must be in sync after its probation.
+const REJOIN: Duration = Duration::from_secs(5);
+
 /// How often a condition is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -464,10 +467,19 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Polls until `check` passes, for at most [`REST`].
+    /// Polls until `check` passes, for at most [`REST`], or until a recovered follower has served its probation.
     pub(super) fn until(&mut self, failure: &str, check: impl Fn(&Self) -> CheckResult) -> CheckResult {
-        let deadline = self.universe.now() + REST;
+        let mut deadline = self.universe.now() + REST;
+
+        // A probation takes as long as an intermittent sickness has lasted, which must end by the first deadline.
+        let sickness_max = deadline - self.plan.uptime;
+        let probation_deadline = deadline + sickness_max;
+
         while let Err(reason) = check(self) {
+            if self.universe.now() < probation_deadline && self.awaits_probation() {
+                deadline = deadline.max(self.universe.now() + REJOIN);
+            }
+
             if self.universe.now() >= deadline {
                 self.machines.trace_small_disks();
                 return Err(format!("{failure}: {reason}"));
@@ -479,6 +491,11 @@ impl<'a> Run<'a> {
             self.pass(POLL_INTERVAL)?;
         }
         Ok(())
+    }
+
+    fn awaits_probation(&self) -> bool {
+        !self.brokers.has_full_disk()
+            && self.workload.partitions().any(|partition| self.brokers.has_follower_on_probation(partition))
     }
 
     /// Disables the buggify sites that act as a lasting fault on this run's disks.

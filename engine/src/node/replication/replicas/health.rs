@@ -63,6 +63,13 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
+    /// Whether a broker is on probation after a full disk or a hung shard.
+    pub fn is_on_probation(&self, node: NodeId) -> bool {
+        let full = self.reports.full_probations.borrow();
+        self.was_recently_hung(node)
+            || full.iter().any(|((broker, _), probation)| *broker == node && probation.is_sick())
+    }
+
     fn was_recently_hung(&self, node: NodeId) -> bool {
         self.reports.hung_probations.borrow().get(&node).is_some_and(Probation::is_sick)
     }
@@ -80,11 +87,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
                 // Producers are not paced for a follower that may not join.
                 sample.is_catching_up &= !self.is_slow(node, now);
-                let probations = self.reports.full_probations.borrow();
-                sample.is_on_probation = self.was_recently_hung(node)
-                    || probations
-                        .iter()
-                        .any(|((broker, _), probation)| *broker == node && probation.is_sick());
+                sample.is_on_probation = self.is_on_probation(node);
             });
         }
         self.admission.exchange_samples(now);
