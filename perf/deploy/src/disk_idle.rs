@@ -9,12 +9,15 @@ use rustix::fs::statvfs;
 /// Polling interval for disk activity and dirty memory.
 const LOOK: Duration = Duration::from_millis(500);
 
+/// The first interval is shorter, because the disk is usually idle once the file systems have been synced, and a
+/// comparison waits before each of its short runs.
+const FIRST_LOOK: Duration = Duration::from_millis(100);
+
 /// Polling interval for free space, which is cheap to check.
 const LOOK_SPACE: Duration = Duration::from_millis(50);
 
-/// A disk counts as idle if it writes less than this between two polls. Journals and log files always cause some
-/// writes.
-const WRITTEN_MAX: u64 = 1 << 20;
+/// A disk counts as idle up to this rate. Journals and log files always cause some writes.
+const WRITTEN_PER_S_MAX: f64 = (2 << 20) as f64;
 
 /// How much of the previous run's disk space may remain in use, because brokers keep segment and journal files for
 /// reuse.
@@ -74,11 +77,15 @@ impl DiskIdleMonitor {
         let waited = || waited + began.elapsed();
         rustix::fs::sync();
         let mut written = self.written();
+        let mut interval = FIRST_LOOK;
+
         loop {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(interval);
             let now = self.written();
-            let quiet = self.look(waited(), now.saturating_sub(written));
+            let quiet = self.look(waited(), now.saturating_sub(written), interval);
             written = now;
+            interval = LOOK;
+
             // Without a wait, the broker had no time to free the space, so the baseline stays.
             if quiet.reached || self.max.is_zero() {
                 return quiet;
@@ -91,13 +98,14 @@ impl DiskIdleMonitor {
         }
     }
 
-    fn look(&self, waited: Duration, written_bytes: u64) -> DiskIdleWait {
+    fn look(&self, waited: Duration, written_bytes: u64, interval: Duration) -> DiskIdleWait {
+        let is_writing = written_bytes as f64 > WRITTEN_PER_S_MAX * interval.as_secs_f64();
         let dirty_bytes = dirty(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default());
         let free_bytes = self.free();
         let space_back = self.has_space(free_bytes);
         DiskIdleWait {
             seconds: waited.as_secs_f64(),
-            reached: space_back && dirty_bytes <= self.dirty_max && written_bytes <= WRITTEN_MAX,
+            reached: space_back && dirty_bytes <= self.dirty_max && !is_writing,
             dirty_bytes,
             written_bytes,
             free_bytes,
@@ -155,6 +163,16 @@ mod tests {
         let quiet = watch.wait(Duration::from_secs(7));
         assert!(!quiet.reached && !quiet.space_back && quiet.seconds > 7.0, "{quiet:?}");
         assert!(watch.free_before < u64::MAX, "it is not waited for again");
+    }
+
+    #[test]
+    fn a_shorter_look_tolerates_fewer_writes() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut watch = DiskIdleMonitor::new(dir.path(), u64::MAX, Duration::ZERO);
+        watch.free_before = 0;
+
+        let is_idle = |interval| watch.look(Duration::ZERO, 512 << 10, interval).reached;
+        assert_eq!([FIRST_LOOK, LOOK].map(is_idle), [false, true]);
     }
 
     #[test]
