@@ -18,7 +18,7 @@ const COMMANDS: [(&str, &str, &str); 16] = [
     (
         "bench curve",
         "Measure latency at each of several rates",
-        "rates shares slo brokers command-config workload duration record-size partitions broker-hosts hosts out",
+        "rates shares slo brokers command-config workload duration record-size partitions broker-hosts hosts fault out",
     ),
     (
         "bench compare",
@@ -220,6 +220,13 @@ mod tests {
             let help = response(&format!("ringlog {path} -h"));
             let shown = options.split_whitespace().filter(|name| help.contains(&format!("--{name} ")));
             assert_eq!(shown.collect::<Vec<_>>().join(" "), options, "{help}");
+        }
+    }
+
+    #[test]
+    fn every_command_that_injects_faults_offers_them_in_its_short_help() {
+        for path in ["bench", "bench search", "bench curve", "bench compare", "bench versus"] {
+            assert!(response(&format!("ringlog {path} -h")).contains("--fault "), "{path}");
         }
     }
 
