@@ -24,6 +24,8 @@ pub struct RunConditions {
     /// Whether the latency was measured at the broker's own maximum rate, or at a share of it. A closed loop of depth 1
     /// does not count, because its requests never wait for each other on a connection.
     pub own_rate: bool,
+    /// Whether faults were injected during the measurement, and their effect was measured.
+    pub has_timed_faults: bool,
     /// The durability according to the topic settings that the broker reported. `None` if the run had no topic.
     pub durability: Option<DurabilityMode>,
     /// The evidence that the broker was saturated, if there is any.
@@ -95,6 +97,7 @@ impl RunConditions {
         Self {
             closed_loop,
             own_rate: facts.has(Reason::OwnRate),
+            has_timed_faults: facts.has_timed_faults,
             durability: Some(report.observed_durability()),
             saturation: report.saturation(),
             limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
@@ -151,6 +154,7 @@ impl RunConditions {
         ];
         RunFacts {
             load: if self.closed_loop { LoadShape::ClosedLoop } else { LoadShape::FixedRate },
+            has_timed_faults: self.has_timed_faults,
             conditions: conditions
                 .into_iter()
                 .filter_map(|(reason, applies)| applies.then_some(reason))
@@ -176,6 +180,14 @@ fn has_drifted(intervals: &[IntervalDocument]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_restored_facts_know_of_timed_faults() {
+        let mut report = crate::sample::distributed::run(7).document;
+        report.faults.as_mut().expect("the sample has faults").pause_ms = Some(700.0);
+
+        assert!(RunConditions::of(&report).facts(false, false).has_timed_faults);
+    }
 
     #[test]
     fn drift_is_judged_on_consumed_bytes_if_the_load_has_consumers() {
