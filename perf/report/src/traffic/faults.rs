@@ -84,6 +84,11 @@ impl FaultAction {
         matches!(self, Self::Kill | Self::Stop | Self::Freeze | Self::Down)
     }
 
+    /// Whether the action brings back the broker of an earlier fault.
+    pub fn is_repair(self) -> bool {
+        matches!(self, Self::Restart | Self::Resume)
+    }
+
     /// Describes the action on `broker`, such as `kill broker 2 (leader of 3 partitions)`.
     pub fn applied_to(self, broker: AffectedBroker) -> String {
         let id = broker.id;
@@ -199,9 +204,16 @@ impl Faults {
 
     /// The number of brokers that built-in faults took down and did not repair.
     pub fn brokers_left_down(&self) -> usize {
-        let actions = || self.commands.iter().filter_map(|command| command.started_s.and(command.action));
-        let repairs = actions().filter(|action| matches!(action, FaultAction::Restart | FaultAction::Resume));
-        actions().filter(|action| action.takes_broker_down()).count().saturating_sub(repairs.count())
+        self.brokers_down_at(f64::INFINITY)
+    }
+
+    /// The number of brokers that built-in faults had taken down and not yet repaired at `at_s`.
+    pub fn brokers_down_at(&self, at_s: f64) -> usize {
+        let has_started = |step: &&FaultCommand| step.started_s.is_some_and(|started_s| started_s <= at_s);
+        let actions = self.commands.iter().filter(has_started).filter_map(|step| step.action);
+
+        let faults = actions.clone().filter(|action| action.takes_broker_down()).count();
+        faults.saturating_sub(actions.filter(|action| action.is_repair()).count())
     }
 
     /// The start of the last built-in fault or repair, if there was one.

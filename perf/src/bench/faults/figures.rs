@@ -10,7 +10,7 @@ use report::traffic::faults::{FaultAction, FaultCommand, FaultPeriod, Faults};
 pub(super) fn add(mut faults: Faults, report: &mut RunReport, intervals: &[Interval]) {
     let readings = report.replicas.as_ref().map_or(&[][..], |health| &health.points);
     faults.pause_ms = pause_ms(&faults, report);
-    faults.degraded = degraded(&faults.commands, readings, intervals);
+    faults.degraded = degraded(&faults, readings, intervals);
     faults.isr_recovery_s = isr_recovery_s(&faults, readings);
 
     // These come from the counters of the processes that the run began with.
@@ -43,23 +43,9 @@ fn pause_ms(faults: &Faults, report: &RunReport) -> Option<f64> {
     periods.filter_map(max_us).chain(of_run).chain(of_failover).reduce(f64::max).map(|us| us / 1e3)
 }
 
-/// Whether a broker had been taken down and not yet repaired at `at_s`.
-fn has_broker_down(steps: &[FaultCommand], at_s: f64) -> bool {
-    let earlier = steps.iter().filter(|step| step.started_s.is_some_and(|started_s| started_s <= at_s));
-    let actions = earlier.filter_map(|step| step.action);
-
-    let faults = actions.clone().filter(|action| action.takes_broker_down()).count();
-    let repairs =
-        actions.filter(|action| matches!(action, FaultAction::Restart | FaultAction::Resume)).count();
-    faults > repairs
-}
-
 /// Merges the intervals in which a step ran, a broker was down, the load had not recovered from one, or an ISR was not full.
-fn degraded(
-    steps: &[FaultCommand],
-    readings: &[ReplicaPoint],
-    intervals: &[Interval],
-) -> Option<FaultPeriod> {
+fn degraded(faults: &Faults, readings: &[ReplicaPoint], intervals: &[Interval]) -> Option<FaultPeriod> {
+    let steps = &faults.commands;
     let first_s = steps.iter().filter_map(|step| step.started_s).reduce(f64::min)?;
 
     let mut sum: Option<Interval> = None;
@@ -73,7 +59,7 @@ fn degraded(
         };
         let latest = readings[..readings.partition_point(|point| point.at_s < end_s)].last();
         let has_full_isrs = latest.is_none_or(|point| point.under_replicated == 0);
-        if has_full_isrs && !steps.iter().any(overlaps) && !has_broker_down(steps, start_s) {
+        if has_full_isrs && !steps.iter().any(overlaps) && faults.brokers_down_at(start_s) == 0 {
             continue;
         }
 
@@ -99,8 +85,7 @@ fn isr_recovery_s(faults: &Faults, readings: &[ReplicaPoint]) -> Option<f64> {
     let mut longest =
         steps.iter().filter(|step| is_rolling(step)).filter_map(|step| step.took_s).fold(0.0, f64::max);
 
-    let is_repair =
-        |step: &FaultCommand| matches!(step.action, Some(FaultAction::Restart | FaultAction::Resume));
+    let is_repair = |step: &FaultCommand| step.action.is_some_and(FaultAction::is_repair);
     let mut last_full_s = 0.0;
     for pair in readings.windows(2) {
         if pair[0].under_replicated == 0 {
