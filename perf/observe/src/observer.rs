@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use deploy::Cluster;
 use deploy::ssh::HostOptions;
+use deploy::{BrokerHost, Cluster};
 use load::interval::Interval;
 use load::plan::Plan;
 use load::{Phase, Progress};
@@ -157,7 +157,11 @@ impl<'a> ClusterObserver<'a> {
     pub fn add_gaps(&self, report: &mut RunReport) {
         let replicas = self.replicas.as_ref().and_then(|replicas| replicas.note(report));
         let backlog = backlog::unread_note(report);
-        let hosts = self.ssh_hosts.notes(report.throughput.wall_s);
+
+        let is_victim = |id| report.faults.as_ref().is_some_and(|faults| faults.has_affected(id));
+        let victims = self.cluster.brokers.iter().filter(|broker| is_victim(broker.id));
+        let victims: Vec<&BrokerHost> = victims.filter_map(|broker| broker.host.as_ref()).collect();
+        let hosts = self.ssh_hosts.notes(report.throughput.wall_s, &victims);
 
         report.monitoring_notes.extend(replicas.into_iter().chain(backlog).chain(hosts));
     }

@@ -118,13 +118,14 @@ impl BacklogReading {
     }
 }
 
-/// Returns a note if the backlog of any Ringlog broker is unknown.
+/// Returns a note if the backlog of a Ringlog broker is unknown, although the benchmark did not take that broker down.
 pub(crate) fn unread_note(report: &RunReport) -> Option<String> {
     // Only Ringlog brokers have a version. If one does, a broker that did not respond runs Ringlog too.
     report.broker_versions()?;
 
-    let unread =
-        report.brokers.iter().filter(|broker| broker.backlog.is_none() || broker.note.is_some()).count();
+    let is_victim = |id| report.faults.as_ref().is_some_and(|faults| faults.has_affected(id));
+    let others = report.brokers.iter().filter(|broker| !is_victim(broker.id));
+    let unread = others.filter(|broker| broker.backlog.is_none() || broker.note.is_some()).count();
     (unread > 0 && report.throughput.records > 0).then(|| {
         format!(
             "the journal backlog of {} could not be read from the admin endpoint, so the result may depend on a \
@@ -137,6 +138,8 @@ pub(crate) fn unread_note(report: &RunReport) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use report::traffic::faults::AffectedBroker;
 
     use super::*;
 
@@ -182,6 +185,16 @@ mod tests {
         report.brokers[1].backlog = None;
         assert!(unread_note(&report).unwrap().contains("of 1 broker could not be read"));
         report.brokers.iter_mut().for_each(|broker| broker.version = None);
+        assert_eq!(unread_note(&report), None);
+    }
+
+    #[test]
+    fn the_unread_backlog_of_a_victim_is_not_noted() {
+        let mut report = report::sample::distributed::run(7).document;
+        report.brokers[1].backlog = None;
+
+        let victim = AffectedBroker { id: report.brokers[1].id, led: 1, was_controller: false };
+        report.faults.as_mut().expect("the sample has faults").commands[0].broker = Some(victim);
         assert_eq!(unread_note(&report), None);
     }
 

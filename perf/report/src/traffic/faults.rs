@@ -216,6 +216,11 @@ impl Faults {
         faults.saturating_sub(actions.filter(|action| action.is_repair()).count())
     }
 
+    /// Whether a built-in fault affected broker `id`.
+    pub fn has_affected(&self, id: i32) -> bool {
+        self.commands.iter().any(|step| step.broker.is_some_and(|broker| broker.id == id))
+    }
+
     /// The start of the last built-in fault or repair, if there was one.
     pub fn last_built_in_s(&self) -> Option<f64> {
         self.commands.iter().rev().find_map(|command| command.action.and(command.started_s))

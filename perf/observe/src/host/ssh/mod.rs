@@ -120,9 +120,11 @@ impl SshHostProbes {
         report.broker.rss_bytes_max = Some(processes.iter().map(|(process, _)| process.rss_bytes).sum());
     }
 
-    /// Describes the gaps in the figures of a finished measurement of `wall_s` seconds.
-    pub(crate) fn notes(&self, wall_s: f64) -> impl Iterator<Item = String> {
-        self.samplers.iter().flat_map(move |sampler| sampler.notes(wall_s))
+    /// Describes the gaps in the figures of a finished measurement of `wall_s` seconds. The benchmark itself took
+    /// down the brokers on `victims`.
+    pub(crate) fn notes(&self, wall_s: f64, victims: &[&BrokerHost]) -> Vec<String> {
+        let is_victim = |sampler: &HostProbe| victims.contains(&&BrokerHost::Ssh(sampler.host.clone()));
+        self.samplers.iter().flat_map(|sampler| sampler.notes(wall_s, is_victim(sampler))).collect()
     }
 }
 

@@ -71,8 +71,9 @@ impl HostProbe {
         self.history.as_ref()?.usage(&self.host.destination, self.role)
     }
 
-    /// Describes the gaps in the figures of a finished measurement of `wall_s` seconds.
-    pub(super) fn notes(&self, wall_s: f64) -> Vec<String> {
+    /// Describes the gaps in the figures of a finished measurement of `wall_s` seconds. The process of a fault's
+    /// victim is expected to exit.
+    pub(super) fn notes(&self, wall_s: f64, is_victim: bool) -> Vec<String> {
         let host = &self.host.destination;
         let cause = self.shell.as_ref().err().map(|error| format!(": {}", sentence(error)));
         let Some((usage, history)) = self.usage().zip(self.history.as_ref()) else {
@@ -82,7 +83,7 @@ impl HostProbe {
             let (seconds, cause) = (usage.window_s, cause.unwrap_or_default());
             format!("the figures of host {host} cover {seconds:.1} s instead of {wall_s:.1} s{cause}")
         });
-        let process = self.host.pid.filter(|_| usage.broker_process.is_none()).map(|pid| {
+        let process = self.host.pid.filter(|_| usage.broker_process.is_none() && !is_victim).map(|pid| {
             format!("process {pid} on host {host} has exited or is not visible, so its CPU time is unknown")
         });
         let disks = self.host.data_dir.as_ref().filter(|_| !history.devices.found_data_disks).map(|dir| {

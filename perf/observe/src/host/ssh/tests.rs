@@ -54,7 +54,7 @@ fn report(samplers: Vec<HostProbe>) -> RunReport {
     monitor.finish(Duration::from_secs(10));
     monitor.annotate(&mut report);
     monitor.add_broker_totals(&mut report);
-    report.monitoring_notes = monitor.notes(10.0).collect();
+    report.monitoring_notes = monitor.notes(10.0, &[]);
     report
 }
 
@@ -111,6 +111,18 @@ fn a_lost_host_gives_a_note_instead_of_too_little_cpu_time() {
 }
 
 #[test]
+fn the_exit_of_a_process_is_noted_unless_a_fault_caused_it() {
+    let mut sampler = sampler("", HostRole::Broker, 10);
+    let without_process = HostCounters::parse(&output(111), None).unwrap();
+    sampler.history.as_mut().unwrap().push(without_process);
+
+    let victim = BrokerHost::Ssh(sampler.host.clone());
+    let monitor = SshHostProbes { samplers: vec![sampler], ..SshHostProbes::default() };
+    let is_noted = |victims| monitor.notes(11.0, victims).concat().contains("has exited");
+    assert_eq!([is_noted(&[]), is_noted(&[&victim])], [true, false]);
+}
+
+#[test]
 fn a_host_with_several_roles_is_sampled_once() {
     let hosts = roles(&["a", "b", "a"].map(without_broker), &["b", "c", "c"].map(String::from));
     let roles: Vec<_> = hosts.iter().map(|(_, role)| *role).collect();
@@ -125,8 +137,8 @@ fn the_script_samples_this_process() {
     while sampler.usage().is_none() {
         sampler.request();
         sampler.await_samples(Instant::now() + Duration::from_secs(60), &AtomicBool::new(false));
-        assert!(sampler.shell.is_ok(), "{:?}", sampler.notes(0.0));
+        assert!(sampler.shell.is_ok(), "{:?}", sampler.notes(0.0, false));
     }
     assert!(sampler.usage().unwrap().broker_process.is_some());
-    assert!(sampler.notes(0.0).concat().ends_with("found for /it's $(missing)"));
+    assert!(sampler.notes(0.0, false).concat().ends_with("found for /it's $(missing)"));
 }
