@@ -24,7 +24,7 @@ use text::{calendar, default_dirs, units};
 
 use super::experiment::{self, Experiment, Variation};
 use super::side::{BrokerSettingChecks, PLAIN, SideOverrides};
-use super::{BenchArgs, describe, input_notes, pair_budget};
+use super::{BenchArgs, describe, faults, input_notes, pair_budget};
 use crate::exit_code;
 use crate::threshold::ThresholdArgs;
 
@@ -120,7 +120,7 @@ pub(super) fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Res
     }
     let mut experiment = Experiment::open(loads, Some(args.quiet_max))?;
     shorten_runs(args, &mut experiment)?;
-    announce(&experiment, args.pairs, &out)?;
+    announce(args, &experiment, &out)?;
     if args.vary.is_some() {
         folder::check_json(&out.join("sweep.json")).map_err(exit::UsageError::because)?;
     }
@@ -255,10 +255,13 @@ fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[Side
 }
 
 /// Validates every load, and prints the variants and their total time.
-fn announce(experiment: &Experiment, pairs: Option<u16>, out: &Path) -> anyhow::Result<()> {
+fn announce(args: &CompareArgs, experiment: &Experiment, out: &Path) -> anyhow::Result<()> {
     let (mut seconds, mut first_notes) = (0.0, None);
     for (index, variant) in experiment.variants.iter().enumerate() {
-        let plan = variant.session.resolve_load(&variant.load_options, None)?.plan;
+        let load = variant.session.resolve_load(&variant.load_options, None)?;
+        faults::check_figures(&load, &args.metric)?;
+
+        let plan = load.plan;
         seconds += (*variant.session.broker_warm_up().start() + plan.warm_up + plan.duration).as_secs_f64()
             + AROUND_A_RUN_S;
         terminal::note(&format!("{:<8}{}", source_id(index), variant.label));
@@ -271,9 +274,9 @@ fn announce(experiment: &Experiment, pairs: Option<u16>, out: &Path) -> anyhow::
         }
     }
 
-    let first = pairs.map_or(PAIRS_FIRST, usize::from);
+    let first = args.pairs.map_or(PAIRS_FIRST, usize::from);
     let time = units::about(seconds * first as f64);
-    let more = match pairs {
+    let more = match args.pairs {
         Some(_) => String::new(),
         None => format!("; more while undecided, {}", pair_budget::limit_words()),
     };

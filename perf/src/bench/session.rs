@@ -201,6 +201,9 @@ impl BenchSession {
                 "--fault cannot signal a broker that runs behind a command such as `docker run`"
             )
         );
+        let is_jvm = self.definition().is_some_and(|it| it.start.java.is_some());
+        resolved_load.faults.check_rolling_restarts(resolved_load.plan.duration, is_jvm)?;
+
         if resolved_load.plan.existing_topic {
             let plan = &mut resolved_load.plan;
             let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
@@ -257,7 +260,7 @@ impl BenchSession {
 
     /// Starts or discovers the brokers, without a warm-up.
     pub(super) fn launch(&mut self, load: &ResolvedLoad) -> anyhow::Result<()> {
-        faults::check_slos(load)?;
+        faults::check_figures(load, &[])?;
         self.launched_for = Some(load.clone());
 
         let cpus = &self.broker_cpus(load);

@@ -1,11 +1,16 @@
 //! The faults of `--fault` and the commands of `--at`, and the load before, during and after each of them.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use text::units;
 
 use super::events::{EventKind, TimelineEvent};
 use crate::latency::figures::{Percentiles, Rates};
 use crate::run::data::Interval;
+
+/// How long a run continues after its last fault by default, and the longest gap in a rolling restart.
+pub const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// The `faults` section of a report.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

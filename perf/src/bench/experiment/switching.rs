@@ -20,7 +20,7 @@ use crate::bench::load_options::LoadOptions;
 use crate::bench::resolve::ResolvedLoad;
 use crate::bench::run_floors::RunFloors;
 use crate::bench::session::BenchSession;
-use crate::bench::{BenchArgs, slo};
+use crate::bench::{BenchArgs, faults, slo};
 
 /// A load that brings its own workload to a variant's brokers.
 #[derive(Clone, Debug)]
@@ -42,7 +42,8 @@ impl VariantLoad {
 impl Experiment {
     /// Fails if variant `index` cannot run `load`.
     pub(crate) fn check_load(&self, index: usize, load: &VariantLoad) -> anyhow::Result<()> {
-        load.resolve(&self.variants[index].session, None).map(drop)
+        let load = load.resolve(&self.variants[index].session, None)?;
+        Ok(faults::check_figures(&load, &[])?)
     }
 
     /// Returns whether the brokers of variant `index` were started last, and have not been stopped.

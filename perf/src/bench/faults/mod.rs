@@ -29,6 +29,7 @@ mod victim;
 use std::sync::atomic::AtomicBool;
 
 use deploy::RunningCluster;
+use report::compare::metric;
 use report::traffic::faults::{AffectedBroker, FaultAction};
 use text::exit::UsageError;
 use text::terminal;
@@ -42,26 +43,15 @@ pub use list::FaultList;
 pub(super) use list::Victim;
 pub use schedule::FaultSchedule;
 
-/// Refuses a limit on a figure that `load` cannot have.
-pub(super) fn check_slos(load: &ResolvedLoad) -> Result<(), UsageError> {
-    if load.faults.is_empty() && load.slos.iter().any(|slo| slo.key().starts_with("faults.")) {
-        return Err(UsageError::new(
-            "a limit on faults needs --at TIME=COMMAND, which a report's repeat command omits, or --fault",
-        ));
+/// Refuses an SLO of `load`, or one of the deciding `metrics`, on a figure that its faults cannot give.
+pub(super) fn check_figures(load: &ResolvedLoad, metrics: &[String]) -> Result<(), UsageError> {
+    for slo in &load.slos {
+        load.faults.check_figure(slo.path()).map_err(|why| UsageError::new(format!("SLO {slo}: {why}")))?;
     }
-
-    let limits = |path: &str| load.slos.iter().any(|slo| slo.path() == path);
-    if limits("faults.recovery_s") && !load.faults.has_steps() {
-        return Err(UsageError::new(
-            "a limit on recovery_time needs a fault during the measurement, such as --fault kill@30s",
-        ));
-    }
-    if limits("faults.isr_recovery_s") && load.faults.left_down() > 0 {
-        return Err(UsageError::new(format!(
-            "a limit on isr_recovery_time needs every broker to return, but --fault {} leaves a broker down; repair \
-             each fault, as in kill@30s,restart@60s",
-            load.faults.list
-        )));
+    for (name, spec) in metrics.iter().filter_map(|name| metric::lookup(name)) {
+        load.faults
+            .check_figure(&spec.path)
+            .map_err(|why| UsageError::new(format!("--metric {name}: {why}")))?;
     }
     Ok(())
 }

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use load::plan::Plan;
-use report::traffic::faults::FaultAction;
+use report::traffic::faults::{FaultAction, RECOVERY_TIME};
 use text::exit::UsageError;
 use text::quantity::DurationArg;
 
 use super::command::ScheduledCommand;
 use super::list::{FaultList, Victim};
 
-/// How long a run continues after its last fault by default, and the longest gap in a rolling restart.
-const RECOVERY_TIME: Duration = Duration::from_secs(30);
+/// The least time that a rolling restart needs for each broker to stop, start and rejoin the ISRs. A JVM needs most of
+/// its time to load its classes.
+const TURN_MIN: Duration = Duration::from_secs(3);
+const JVM_TURN_MIN: Duration = Duration::from_secs(10);
 
 /// The maximum number of steps in one run. It is limited because each step needs two sets of histograms.
 const STEPS_MAX: usize = 64;
@@ -70,7 +72,7 @@ impl FaultSchedule {
     }
 
     /// Returns the number of brokers that are still down at the end.
-    pub(super) fn left_down(&self) -> usize {
+    fn left_down(&self) -> usize {
         let faults = &self.list.0;
         let repairs = faults.iter().filter(|fault| fault.repairs.is_some()).count();
         faults.iter().filter(|fault| fault.action.takes_broker_down()).count() - repairs
@@ -176,6 +178,54 @@ impl FaultSchedule {
         Ok(())
     }
 
+    /// Refuses a rolling restart that could not finish in a measurement of `duration`, even with a light load.
+    pub(crate) fn check_rolling_restarts(&self, duration: Duration, is_jvm: bool) -> Result<(), UsageError> {
+        let turn = if is_jvm { JVM_TURN_MIN } else { TURN_MIN };
+        let length = turn * self.brokers as u32;
+
+        for fault in self.list.0.iter().filter(|fault| fault.action == FaultAction::RollingRestart) {
+            // A fault without a time is halfway through.
+            let needed = fault.at.unwrap_or(length).saturating_add(length);
+            if duration < needed {
+                return Err(UsageError::new(format!(
+                    "--fault {fault} cannot finish in the measurement of {}, because each broker needs at least {}; \
+                     use a --duration of {} or more, or omit it",
+                    DurationArg(duration),
+                    DurationArg(turn),
+                    DurationArg(needed),
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the reason if the report cannot have the figure at `path`.
+    pub(super) fn check_figure(&self, path: &str) -> Result<(), String> {
+        let Some(figure) = path.strip_prefix("faults.") else { return Ok(()) };
+
+        if self.is_empty() {
+            return Err(
+                "the figure needs --fault, or in a single run --at, which a report's repeat command omits"
+                    .to_owned(),
+            );
+        }
+        if !self.has_steps() && !figure.starts_with("degraded.") {
+            return Err(
+                "the figure needs a fault during the measurement, such as --fault kill@30s, whereas `down` \
+                        precedes it; use p99 or max for the latency with a broker down"
+                    .to_owned(),
+            );
+        }
+        if figure == "isr_recovery_s" && self.left_down() > 0 {
+            return Err(format!(
+                "the figure needs every broker to return, but --fault {} leaves a broker down; repair each fault, as \
+                 in kill@30s,restart@60s",
+                self.list
+            ));
+        }
+        Ok(())
+    }
+
     /// The load ends with an error if no broker responds for too long.
     fn check_full_outages(&self) -> Result<(), UsageError> {
         let mut down = 0;
@@ -243,6 +293,7 @@ fn min_isr(plan: &Plan, settings: &[String]) -> usize {
 mod tests {
     use super::*;
     use crate::bench::Bench;
+    use crate::bench::faults::check_figures;
     use crate::bench::resolve::{ResolvedLoad, resolve_load};
     use crate::bench::workload::parse;
 
@@ -350,8 +401,33 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_on_a_recovery_that_cannot_happen_is_refused() {
+    fn a_rolling_restart_needs_time_for_each_broker() {
+        for (flags, is_jvm, needed) in [
+            ("rolling-restart@3s --duration 12s", false, None),
+            ("rolling-restart@3s --duration 11s", false, Some("of 12s or more")),
+            ("rolling-restart@3s --duration 12s", true, Some("of 33s or more")),
+            ("rolling-restart --duration 12s", false, Some("of 18s or more")),
+            ("rolling-restart", true, None),
+        ] {
+            let load = resolved(&format!("--nodes 3 --fault {flags}"), "");
+            let refusal = load.faults.check_rolling_restarts(load.plan.duration, is_jvm).err();
+
+            assert_eq!(refusal.is_some(), needed.is_some(), "{flags}");
+            assert!(
+                refusal.zip(needed).is_none_or(|(error, needed)| error.to_string().contains(needed)),
+                "{flags}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_figure_that_the_faults_cannot_give_is_refused_as_a_limit_and_as_a_metric() {
         for (fault, metric, is_accepted) in [
+            ("none", "pause", false),
+            ("none", "degraded_p99", false),
+            ("none", "p99", true),
+            ("down", "pause", false),
+            ("kill@3s", "pause", true),
             ("down", "recovery_time", false),
             ("down", "degraded_p99", true),
             ("kill@3s", "recovery_time", true),
@@ -359,7 +435,10 @@ mod tests {
             ("kill@3s,restart@5s", "isr_recovery_time", true),
         ] {
             let load = resolved(&format!("--nodes 3 --fault {fault} --slo {metric}<5s"), "");
-            assert_eq!(crate::bench::faults::check_slos(&load).is_ok(), is_accepted, "{fault} {metric}");
+            assert_eq!(check_figures(&load, &[]).is_ok(), is_accepted, "{fault} {metric}");
+
+            let load = ResolvedLoad { slos: Vec::new(), ..load };
+            assert_eq!(check_figures(&load, &[metric.to_owned()]).is_ok(), is_accepted, "{fault} {metric}");
         }
     }
 }
