@@ -40,7 +40,7 @@ pub(crate) struct ReplicaMonitor {
     received: Receiver<Option<Reading>>,
     readings: Vec<Reading>,
     may_have_followers: bool,
-    /// The time of the last fault or repair, if the benchmark takes brokers down.
+    /// The end of the last fault or repair, if the benchmark takes brokers down.
     pub(crate) last_fault_s: Option<f64>,
 }
 
@@ -81,6 +81,7 @@ impl ReplicaMonitor {
         let mut first_lag = None;
         let mut points = Vec::new();
         let mut after_faults = Vec::new();
+        let mut has_refilled = false;
         for reading in &self.readings {
             let at_s = (reading.unix_ms - report.started_unix_ms as f64).max(0.0) / 1e3;
             if at_s > report.throughput.wall_s {
@@ -91,6 +92,11 @@ impl ReplicaMonitor {
             let point = ReplicaPoint { at_s, under_replicated: reading.under_replicated, lag_change_records };
             points.push(point);
             if self.last_fault_s.is_some_and(|fault_s| at_s >= fault_s) {
+                // A repaired broker is outside the ISRs at any load, until it has caught up for the first time.
+                if !has_refilled && reading.under_replicated == 0 {
+                    has_refilled = true;
+                    after_faults.clear();
+                }
                 after_faults.push(ReplicaPoint { under_replicated: reading.lagging, ..point });
             }
         }
@@ -268,30 +274,29 @@ mod tests {
 
     #[test]
     fn in_a_failure_test_only_a_running_broker_can_fall_behind() {
-        for (last_fault_s, lagging, fell_behind) in
-            [(None, 0, true), (Some(0.0), 0, false), (Some(0.0), 1, true)]
-        {
+        // Each character is a second: `d` has a broker down, `l` has one lagging, and `.` has full ISRs.
+        for (last_fault_s, seconds, fell_behind) in [
+            (None, "d", true),
+            (Some(0.0), "d", false),
+            (Some(0.0), "l", true),
+            (Some(0.0), "dllll.", false),
+            (Some(0.0), "dl...l", true),
+        ] {
             let mut report = report::sample::run(7).document;
-            let unix_ms = report.started_unix_ms as f64;
-            let reading = Reading {
-                unix_ms,
+            let reading = |(second, symbol): (u64, char)| Reading {
+                unix_ms: (report.started_unix_ms + second * 1_000) as f64,
                 partitions: 1,
-                under_replicated: 1,
-                lagging,
+                under_replicated: u64::from(symbol != '.'),
+                lagging: u64::from(symbol == 'l'),
                 high_watermark_sum: None,
                 period_s: 1,
             };
 
+            let readings = (0..).zip(seconds.chars()).map(reading).collect();
             let received = channel().1;
-            ReplicaMonitor {
-                running: None,
-                received,
-                readings: vec![reading],
-                may_have_followers: true,
-                last_fault_s,
-            }
-            .annotate(&mut report, &[]);
-            assert_eq!(report.lagging_replicas().is_some(), fell_behind, "{last_fault_s:?} {lagging}");
+            ReplicaMonitor { running: None, received, readings, may_have_followers: true, last_fault_s }
+                .annotate(&mut report, &[]);
+            assert_eq!(report.lagging_replicas().is_some(), fell_behind, "{last_fault_s:?} {seconds}");
         }
     }
 

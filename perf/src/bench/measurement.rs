@@ -10,7 +10,7 @@ use anyhow::Context;
 use load::interval::Interval;
 use load::{Outcome, PartialRun, Phase, Progress};
 use observe::ClusterObserver;
-use report::run::cause::{EarlyEnd, InvalidCause};
+use report::run::cause::EarlyEnd;
 use report::run::data::{MachineFingerprint, Profile};
 use report::traffic::faults::Faults;
 use report::{Run, identity};
@@ -238,11 +238,11 @@ impl<'a> RunObserver<'a> {
         self.cluster.finish(outcome.measured.wall);
         // Stopping the profiler is slow, so it follows the last readings.
         self.end_phase();
-        let failed_steps = self.faults.finish();
+        self.faults.finish();
 
         let mut run = self.report(outcome, None);
         self.cluster.add_gaps(&mut run.document);
-        failed_steps.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
+        self.faults.judge(&mut run.document);
         assemble::judged(run, outcome, &self.load.resolved_load.slos)
     }
 

@@ -8,6 +8,7 @@ use crate::judge::{LATE_REACH, LoadShape};
 use crate::run::cause::InvalidCause;
 use crate::run::data::{CheckVerdict, RATE_TOLERANCE, Verdict};
 use crate::run::document::Validity;
+use crate::traffic::faults::RECOVERY_TIME;
 
 pub use super::suggestion::command;
 
@@ -179,6 +180,11 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
         let why = "send smaller batches, or raise the limit with --topic-config max.message.bytes=BYTES";
         let smaller = [("record-size", "1KiB".to_string()), ("batch-size", "16KiB".to_string())];
         return vec![(why.to_string(), command(document, "", &smaller))];
+    }
+    if document.invalid_causes().contains(&InvalidCause::TooShortAfterFault) {
+        let why = "the run was too short after the fault, so give the cluster time to recover";
+        let longer = ("duration", format!("{:.0}s", document.duration_s + RECOVERY_TIME.as_secs_f64()));
+        return vec![(why.to_string(), command(document, "", &[longer]))];
     }
     let mut next = Vec::new();
     let rate = document.load.arrivals.records_per_s().unwrap_or(records_per_s);

@@ -16,6 +16,8 @@ pub enum InvalidCause {
     BatchTooLarge,
     /// Records were rejected for another reason, or received no response.
     FailedRequests,
+    /// The measurement ended before the cluster could recover from its last fault.
+    TooShortAfterFault,
     /// Anything else, such as a lost worker or a failed fault command.
     #[serde(other)]
     Other,

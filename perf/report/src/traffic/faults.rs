@@ -226,9 +226,10 @@ impl Faults {
         self.commands.iter().any(|step| step.broker.is_some_and(|broker| broker.id == id))
     }
 
-    /// The start of the last built-in fault or repair, if there was one.
+    /// The end of the last built-in fault or repair that ran, or its start if it did not finish.
     pub fn last_built_in_s(&self) -> Option<f64> {
-        self.commands.iter().rev().find_map(|command| command.action.and(command.started_s))
+        let last = self.commands.iter().rfind(|step| step.action.is_some() && step.started_s.is_some())?;
+        Some(last.started_s? + last.took_s.unwrap_or(0.0))
     }
 
     /// If the load was still disturbed at the end, a lower bound of the time to recover.

@@ -12,19 +12,23 @@ use load::interval::Interval;
 use load::plan::Plan;
 use load::{Phase, Progress};
 use report::RunReport;
-use report::traffic::faults::{AffectedBroker, FaultAction, Faults};
+use report::run::cause::InvalidCause;
+use report::traffic::faults::{AffectedBroker, FaultAction, FaultCommand, Faults};
 use text::exit::sentence;
 use text::quantity::DurationArg;
 use text::stop::check_interrupt;
 
 use super::brokers::BrokerControl;
 use super::command::CommandRun;
-use super::figures;
 use super::schedule::{FaultSchedule, Step, StepKind};
 use super::timeline::FaultTimeline;
+use super::{figures, short_run};
 
 /// How late a built-in fault can start.
 const POLL: Duration = Duration::from_millis(10);
+
+/// How long an earlier step may hold up a fault.
+const DELAY_MAX_S: f64 = 1.0;
 
 /// The faults and commands of one run. Commands start on the thread that reports progress, which never waits for them.
 /// Built-in faults do wait for their brokers, so they take turns on a thread of their own.
@@ -44,7 +48,14 @@ struct InjectorState {
     phase: Phase,
     measurement_start: Option<Instant>,
     /// Why the built-in faults ended early.
-    failure: Option<String>,
+    failure: Option<StepFailure>,
+}
+
+/// A built-in fault that did not finish.
+struct StepFailure {
+    at: Duration,
+    /// `None` if the load ended first.
+    error: Option<String>,
 }
 
 impl InjectorState {
@@ -127,14 +138,9 @@ impl<'a> FaultInjector<'a> {
         for (index, step) in self.steps.iter().enumerate() {
             let Err(error) = self.run_step(index, &mut brokers, &mut history) else { continue };
 
-            let name = format!("the fault at {}", DurationArg(Duration::from_secs(step.at.as_secs())));
-            let has_time =
-                self.state().phase == Phase::Measure && !self.has_load_ended.load(Ordering::Relaxed);
-            self.state().failure = Some(if has_time {
-                format!("{name} failed: {}", sentence(&error))
-            } else {
-                format!("{name} was not completed, because the load ended earlier")
-            });
+            let mut state = self.state();
+            let has_time = state.phase == Phase::Measure && !self.has_load_ended.load(Ordering::Relaxed);
+            state.failure = Some(StepFailure { at: step.at, error: has_time.then(|| sentence(&error)) });
             return;
         }
     }
@@ -218,14 +224,35 @@ impl<'a> FaultInjector<'a> {
         figures::add(Faults { timeouts, ..faults }, report, intervals);
     }
 
-    /// Returns a message for each step that did not run as planned. Commands that are still running are not killed,
-    /// because they may be about to undo a fault.
-    pub(in crate::bench) fn finish(&self) -> Vec<String> {
-        let state = &mut *self.state();
-        poll_commands(state);
+    /// Records the commands that have exited since the last progress report. The others are not killed, because they
+    /// may be about to undo a fault.
+    pub(in crate::bench) fn finish(&self) {
+        poll_commands(&mut self.state());
+    }
 
+    /// Makes the final report invalid if a step did not run as planned, or the run ended too soon after the last one.
+    pub(in crate::bench) fn judge(&self, report: &mut RunReport) {
+        let state = self.state();
         let of_commands = state.commands.iter().filter_map(|(_, command)| command.finish());
-        of_commands.chain(state.failure.take()).collect()
+        let delayed = report.faults.as_ref().and_then(|faults| delayed_fault(&faults.commands));
+        for reason in of_commands.chain(delayed) {
+            report.validity.add(InvalidCause::Other, reason);
+        }
+
+        let has_error = state.failure.as_ref().is_some_and(|failure| failure.error.is_some());
+        if !has_error && short_run::mark(report) {
+            return;
+        }
+
+        let Some(StepFailure { at, error }) = &state.failure else { return };
+        let name = format!("the fault at {}", DurationArg(Duration::from_secs(at.as_secs())));
+        let Some(error) = error else {
+            let cause = if report.partial { InvalidCause::Other } else { InvalidCause::TooShortAfterFault };
+            return report
+                .validity
+                .add(cause, format!("{name} was not completed, because the load ended earlier"));
+        };
+        report.validity.add(InvalidCause::Other, format!("{name} failed: {error}"));
     }
 }
 
@@ -238,11 +265,55 @@ struct VictimHistory {
     restarted: Vec<i32>,
 }
 
+/// Describes the first fault that had to wait for an earlier step, such as the restart of a JVM. Its repair keeps its
+/// time, so the outage is shorter than planned, and than that of a faster system.
+fn delayed_fault(steps: &[FaultCommand]) -> Option<String> {
+    let built_in: Vec<&FaultCommand> = steps.iter().filter(|step| step.action.is_some()).collect();
+
+    built_in.windows(2).find_map(|pair| {
+        let (earlier, fault) = (pair[0], pair[1]);
+        let delay_s = earlier.started_s? + earlier.took_s? - fault.at_s;
+        let is_delayed =
+            fault.started_s.is_some() && fault.action?.takes_broker_down() && delay_s > DELAY_MAX_S;
+        is_delayed.then(|| {
+            format!(
+                "the fault at {:.0}s had to wait {delay_s:.0} s for \"{}\"; leave more time between them",
+                fault.at_s, earlier.command
+            )
+        })
+    })
+}
+
 fn poll_commands(state: &mut InjectorState) {
     let elapsed = state.elapsed();
     for (index, command) in &mut state.commands {
         if let Some(code) = command.poll() {
             state.timeline.finish(*index, elapsed, Some(code));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_must_not_wait_for_a_slow_restart_but_a_repair_may() {
+        let step = |action, at_s, took_s| FaultCommand {
+            action: Some(action),
+            at_s,
+            started_s: Some(at_s),
+            took_s: Some(took_s),
+            ..FaultCommand::default()
+        };
+
+        for (restart_s, next, is_delayed) in [
+            (56.0, FaultAction::Freeze, true),
+            (44.5, FaultAction::Freeze, false),
+            (56.0, FaultAction::Restart, false),
+        ] {
+            let steps = [step(FaultAction::Restart, 16.0, restart_s), step(next, 60.0, 0.0)];
+            assert_eq!(delayed_fault(&steps).is_some(), is_delayed, "{restart_s} {next:?}");
         }
     }
 }

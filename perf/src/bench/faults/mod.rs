@@ -9,6 +9,7 @@
 //! | `brokers` | Signals the brokers, and reads their roles and ISRs |
 //! | `timeline`, `recovery` | Record each step, and divide the intervals into before, during and after it |
 //! | `figures` | The pause, the degraded period and the ISRs' recovery |
+//! | `short_run` | Recognizes a run that ended too soon after a repair |
 //!
 //! Invariants:
 //! - A built-in fault signals only a process that this benchmark started.
@@ -23,6 +24,7 @@ mod injector;
 mod list;
 mod recovery;
 mod schedule;
+mod short_run;
 mod timeline;
 mod victim;
 
