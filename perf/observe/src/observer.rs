@@ -158,8 +158,7 @@ impl<'a> ClusterObserver<'a> {
         let replicas = self.replicas.as_ref().and_then(|replicas| replicas.note(report));
         let backlog = backlog::unread_note(report);
 
-        let is_victim = |id| report.faults.as_ref().is_some_and(|faults| faults.has_affected(id));
-        let victims = self.cluster.brokers.iter().filter(|broker| is_victim(broker.id));
+        let victims = self.cluster.brokers.iter().filter(|broker| report.is_victim(broker.id));
         let victims: Vec<&BrokerHost> = victims.filter_map(|broker| broker.host.as_ref()).collect();
         let hosts = self.ssh_hosts.notes(report.throughput.wall_s, &victims);
 

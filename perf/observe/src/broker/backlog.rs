@@ -123,8 +123,7 @@ pub(crate) fn unread_note(report: &RunReport) -> Option<String> {
     // Only Ringlog brokers have a version. If one does, a broker that did not respond runs Ringlog too.
     report.broker_versions()?;
 
-    let is_victim = |id| report.faults.as_ref().is_some_and(|faults| faults.has_affected(id));
-    let others = report.brokers.iter().filter(|broker| !is_victim(broker.id));
+    let others = report.brokers.iter().filter(|broker| !report.is_victim(broker.id));
     let unread = others.filter(|broker| broker.backlog.is_none() || broker.note.is_some()).count();
     (unread > 0 && report.throughput.records > 0).then(|| {
         format!(
@@ -189,13 +188,15 @@ mod tests {
     }
 
     #[test]
-    fn the_unread_backlog_of_a_victim_is_not_noted() {
+    fn the_unread_metrics_of_a_victim_are_not_noted() {
         let mut report = report::sample::distributed::run(7).document;
         report.brokers[1].backlog = None;
+        report.brokers[1].note = Some("the broker restarted".to_owned());
 
         let victim = AffectedBroker { id: report.brokers[1].id, led: 1, was_controller: false };
         report.faults.as_mut().expect("the sample has faults").commands[0].broker = Some(victim);
         assert_eq!(unread_note(&report), None);
+        assert!(!report.broker_notes().concat().contains("restarted"));
     }
 
     #[test]

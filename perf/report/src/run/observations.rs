@@ -51,10 +51,16 @@ impl RunReport {
         size.into_iter().chain(settings).collect::<Vec<_>>().join(" · ")
     }
 
-    /// The notes of the cluster and its brokers. Brokers with the same note share a line.
+    /// Whether a built-in fault affected broker `id`.
+    pub fn is_victim(&self, id: i32) -> bool {
+        self.faults.as_ref().is_some_and(|faults| faults.has_affected(id))
+    }
+
+    /// The notes of the cluster and its brokers. Brokers with the same note share a line. The victim of a built-in
+    /// fault is left out, because the gap in its metrics is expected.
     pub fn broker_notes(&self) -> Vec<String> {
         let mut grouped: Vec<(&str, Vec<String>)> = Vec::new();
-        for broker in &self.brokers {
+        for broker in self.brokers.iter().filter(|broker| !self.is_victim(broker.id)) {
             let Some(note) = broker.note.as_deref() else { continue };
             match grouped.iter_mut().find(|(known, _)| *known == note) {
                 Some((_, ids)) => ids.push(broker.id.to_string()),
