@@ -1,11 +1,16 @@
 //! The faults of `--fault` and the commands of `--at`, and the load before, during and after each of them.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use text::units;
 
 use super::events::{EventKind, TimelineEvent};
 use crate::latency::figures::{Percentiles, Rates};
 use crate::run::data::Interval;
+
+/// How long a run continues after its last fault by default, and the longest gap in a rolling restart.
+pub const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// The `faults` section of a report.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -82,6 +87,11 @@ impl FaultAction {
     /// Whether the broker stays unavailable until a repair.
     pub fn takes_broker_down(self) -> bool {
         matches!(self, Self::Kill | Self::Stop | Self::Freeze | Self::Down)
+    }
+
+    /// Whether the action brings back the broker of an earlier fault.
+    pub fn is_repair(self) -> bool {
+        matches!(self, Self::Restart | Self::Resume)
     }
 
     /// Describes the action on `broker`, such as `kill broker 2 (leader of 3 partitions)`.
@@ -199,14 +209,27 @@ impl Faults {
 
     /// The number of brokers that built-in faults took down and did not repair.
     pub fn brokers_left_down(&self) -> usize {
-        let actions = || self.commands.iter().filter_map(|command| command.started_s.and(command.action));
-        let repairs = actions().filter(|action| matches!(action, FaultAction::Restart | FaultAction::Resume));
-        actions().filter(|action| action.takes_broker_down()).count().saturating_sub(repairs.count())
+        self.brokers_down_at(f64::INFINITY)
     }
 
-    /// The start of the last built-in fault or repair, if there was one.
+    /// The number of brokers that built-in faults had taken down and not yet repaired at `at_s`.
+    pub fn brokers_down_at(&self, at_s: f64) -> usize {
+        let has_started = |step: &&FaultCommand| step.started_s.is_some_and(|started_s| started_s <= at_s);
+        let actions = self.commands.iter().filter(has_started).filter_map(|step| step.action);
+
+        let faults = actions.clone().filter(|action| action.takes_broker_down()).count();
+        faults.saturating_sub(actions.filter(|action| action.is_repair()).count())
+    }
+
+    /// Whether a built-in fault affected broker `id`.
+    pub fn has_affected(&self, id: i32) -> bool {
+        self.commands.iter().any(|step| step.broker.is_some_and(|broker| broker.id == id))
+    }
+
+    /// The end of the last built-in fault or repair that ran, or its start if it did not finish.
     pub fn last_built_in_s(&self) -> Option<f64> {
-        self.commands.iter().rev().find_map(|command| command.action.and(command.started_s))
+        let last = self.commands.iter().rfind(|step| step.action.is_some() && step.started_s.is_some())?;
+        Some(last.started_s? + last.took_s.unwrap_or(0.0))
     }
 
     /// If the load was still disturbed at the end, a lower bound of the time to recover.
