@@ -88,13 +88,13 @@ class Ringlog(Cluster):
             self.commands[node] += [word for setting in settings for word in ("--set", setting)]
 
 
-def standalone(binary: str, data: str, *settings: str) -> rig.Broker:
+def standalone(binary: str, data: str, *settings: str, admin: int | None = None) -> rig.Broker:
     """A single Ringlog broker with an admin endpoint, and with all of its threads on CPU 0."""
     cpus = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {0})
     try:
         # `ringlog bench` finds the endpoint through this setting, so the port cannot be 0.
-        settings = (f"admin.listen={free_ports(1)[0]}", *settings)
+        settings = (f"admin.listen={admin or free_ports(1)[0]}", *settings)
         return rig.Broker(binary, data, "--cores", "0", *(f"--set={setting}" for setting in settings))
     finally:
         os.sched_setaffinity(0, cpus)

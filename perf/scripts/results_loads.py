@@ -1,117 +1,99 @@
-"""The loads of perf/scripts/results, as suites for `ringlog bench versus`."""
+"""The loads of perf/scripts/results, as flags of `ringlog bench`."""
 
-import json
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
 
-from results_runs import MODES, OURS_ONLY, SIDES, Comparison, LatencyRates
-
-Row = dict[str, Any]
-
-# A third pair would need another start and warm-up of Kafka, and the command would take an hour.
-PAIRS = 2
-# The offered rates of the overload curve, as multiples of the cluster's capacity.
-OVERLOAD_SHARES = (0.5, 0.75, 1.5, 3)
+import loads
+from results_runs import MODES, OURS, SIDES, LatencyRates, rate_row
 
 
 @dataclass(frozen=True)
 class Preset:
     """The times are in seconds."""
 
-    sustained: int
+    pairs: int
+    saturated: int
     short: int
-    drain: int
     warmup: int
-    # None warms Kafka up until its throughput stops rising.
-    broker_warmup: int | None
     backlog: str
     recent: str
+    # After running the measured loads, Kafka warms up in at most this many steps.
+    warm_steps_max: int
+    warm_step: int
+    failover_warmup: int
 
 
-PRESETS = {"full": Preset(60, 5, 8, 2, None, "4GiB", "1GB"), "brief": Preset(1, 1, 1, 1, 2, "64MiB", "64MB")}
+FULL = Preset(pairs=3, saturated=10, short=4, warmup=1, backlog="2GiB", recent="1GB", warm_steps_max=14, warm_step=15, failover_warmup=10)
+BRIEF = Preset(pairs=1, saturated=1, short=1, warmup=1, backlog="64MiB", recent="64MB", warm_steps_max=1, warm_step=1, failover_warmup=1)
+PRESETS = {"full": FULL, "brief": BRIEF}
 
-RULE = {
-    "flags": ["--idempotence=true"],
-    # Retention must run within a run, and a group must not wait for further members.
-    "settings": ["log.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"],
-    "quiet-max": "5s",
-    "slot-bytes": "100GB",
-}
-DELIVERED = {"label": "throughput", "unit": "MB/s", "better": "higher", "path": "throughput_delivered.mb_per_s"}
-
+# Retention must run within a run, and a group must not wait for further members.
+BROKER_SETTINGS = (loads.RETENTION_CHECK, "group.initial.rebalance.delay.ms=0")
+PROMISES = {"flushed": "durable", "unflushed": "relaxed"}
 # Consumers must be able to fetch more at once than producers keep in flight, or they fall behind.
 CONSUMERS = ["--mode=both", "--consumers=2", "--group-protocol=classic", "--fetch-max-bytes=8MiB"]
-# An open loop would otherwise send each record as a batch of its own.
-FULL_BATCHES = "--batch-records=15"
+# This is more than Linux leaves unwritten, so unflushed records reach the disk too.
+RETAINED_MIB = 4096
+REHEARSAL_MB_PER_S = 10
 
 
-def retention(partitions: int) -> list[str]:
-    """Keeps 4 GiB. That is more than Linux leaves unwritten, so that unflushed records reach the disk too."""
-    settings = {"retention.bytes": (4 << 30) // partitions, "segment.bytes": 64 << 20, "file.delete.delay.ms": 0}
-    return [f"--topic-config={name}={value}" for name, value in settings.items()]
+@dataclass(frozen=True)
+class Row:
+    """A load, and the brokers that run it."""
+
+    name: str
+    flags: list[str]
+    sides: tuple[str, ...] = tuple(SIDES)
 
 
-def suite(rows: list[Row]) -> str:
-    """The text of a suite file. JSON's strings and arrays are valid TOML."""
-    tables: list[tuple[str, Row]] = [("[rule]", RULE), ("[figure.delivered]", DELIVERED), *(("[[row]]", row) for row in rows)]
-    return "\n".join(head + "\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in table.items()) for head, table in tables)
-
-
-def _row(load: str, mode: str, title: str, workload: str, flags: list[str], figures: list[str], seconds: int) -> Row:
-    names = {"name": f"{load}-{mode}", "title": f"{title}, both {mode}"}
-    return {**names, "workload": workload, "flags": flags, "ours": mode, "theirs": mode, "figures": figures, "duration": f"{seconds}s"}
+def _row(load: str, mode: str, flags: list[str], seconds: int, warmup: int) -> Row:
+    return Row(f"{load}-{mode}", [*flags, f"--promise={PROMISES[mode]}", f"--duration={seconds}s", f"--warmup={warmup}s"])
 
 
 def closed_loop_rows(preset: Preset) -> list[Row]:
-    """At most eight rows, because `bench versus` restarts Kafka for more."""
-    rows = [
-        _row(f"{size}k", mode, f"{size} KiB batches", workload, CONSUMERS + retention(partitions), ["delivered", "cpu"], preset.sustained)
-        for size, workload, partitions in ((16, "durable-16p", 16), (256, "batches-256k", 4))
-        for mode in MODES
-    ]
-    rows += [_row("single", mode, "One request at a time", "depth1", [], ["p50", "p99"], preset.short) for mode in MODES]
-
-    # Large records take the load generator less time to verify.
-    flags = [f"--preload={preset.recent}", "--record-size=16KiB"]
-    return rows + [_row("reread", mode, "Rereading recent records", "fetch-hot", flags, ["read"], preset.short) for mode in MODES]
-
-
-def round_rate(mb_per_s: float) -> float:
-    return float(f"{mb_per_s:.3g}")
-
-
-def latency_rates(closed: Comparison) -> LatencyRates:
-    capacity = {(mode, side): closed.runs(f"16k-{mode}", "delivered", side).median for mode in MODES for side in SIDES}
-    slower = {mode: min(capacity[mode, side] for side in SIDES) for mode in MODES}
-
-    half = {mode: round_rate(slower[mode] / 2) for mode in MODES}
-    shared = [round_rate(share * slower["flushed"]) for share in (0.25, 0.5, 0.75, 1.25)]
-    low, high = (round_rate(share * capacity["flushed", "ours"]) for share in (0.4, 0.7))
-    return LatencyRates(half, shared, (low, high) if low > shared[-1] else None)
-
-
-def _paced(rate: float) -> list[str]:
-    return [*CONSUMERS, FULL_BATCHES, f"--mb-rate={rate:g}"]
-
-
-def open_loop_rows(preset: Preset, rates: LatencyRates) -> list[Row]:
-    """At most eight rows too."""
     rows = []
-    for mode, rate in [("unflushed", rates.half["unflushed"]), *(("flushed", rate) for rate in rates.shared)]:
-        seconds = 2 * preset.short if rate == rates.half[mode] else preset.short
-        rows.append(_row(rates.load(rate), mode, f"{rate:g} MB/s", "durable-16p", _paced(rate), ["end-to-end", "held"], seconds))
+    for load, workload, partitions in (("16k", "durable-16p", 16), ("256k", "batches-256k", 4)):
+        flags = [f"--workload={workload}", *CONSUMERS, *loads.retention(RETAINED_MIB // partitions, 64)]
+        rows += [_row(load, mode, flags, preset.saturated, preset.warmup) for mode in MODES]
 
-    if rates.ours_only:
-        low, high = rates.ours_only
-        row = _row(OURS_ONLY, "flushed", f"Ringlog at {low:g} and {high:g} MB/s", "durable-16p", _paced(low), ["end-to-end", "held"], preset.short)
-        del row["theirs"]
-        rows.append({**row, "beside.flags": _paced(high)})
-
-    flags = [f"--preload={preset.backlog}", "--catch-up-after=0s"]
-    return rows + [_row("catch-up", mode, "Draining a backlog", "catch-up-drain", flags, ["drain", "p99-during"], preset.drain) for mode in MODES]
+    return rows + [_row("single", mode, ["--workload=depth1", "--no-read-back"], preset.short, preset.warmup) for mode in MODES]
 
 
-def cluster_flags(preset: Preset) -> list[str]:
-    """The load of the overload curve, without its rate."""
-    flags = ["--workload=durable-16p", "--nodes=3", "--replication-factor=3", "--acks=all", "--topic-config=min.insync.replicas=2"]
-    return [*flags, "--idempotence=true", "--broker-cores=0", "--load-core=1", f"--warmup={preset.warmup}s", f"--duration={preset.short}s"]
+def _paced_row(preset: Preset, mode: str, rate: float) -> Row:
+    # Without --batch-records, an open loop would send each record as a batch of its own.
+    flags = ["--workload=durable-16p", *CONSUMERS, "--batch-records=15", f"--mb-rate={rate:g}"]
+    # The queue from the first writes to new partitions must be gone before the measurement.
+    return _row(rate_row(rate), mode, flags, preset.short, 2 * preset.warmup)
+
+
+def paced_rows(preset: Preset, rates: LatencyRates) -> list[Row]:
+    rows = [_paced_row(preset, "unflushed", rates.half["unflushed"])]
+    rows += [_paced_row(preset, "flushed", rate) for rate in rates.shared]
+    return rows + [replace(_paced_row(preset, "flushed", rate), sides=(OURS,)) for rate in rates.ours_only]
+
+
+def read_rows(preset: Preset) -> list[Row]:
+    drain = ["--workload=catch-up-drain", f"--preload={preset.backlog}", "--catch-up-after=0s"]
+    # The producer needs time to recover from the drain, or the run misses its rate.
+    rows = [_row("drain", mode, drain, preset.short * 3 // 2, 2 * preset.warmup) for mode in MODES]
+
+    # Large records take the load generator less time to verify. Flushed records leave no writeback to disturb the reads.
+    reread = ["--workload=fetch-hot", f"--preload={preset.recent}", "--record-size=16KiB"]
+    return [*rows, _row("reread", "flushed", reread, preset.short, preset.warmup)]
+
+
+def rehearsal_rows(preset: Preset) -> list[Row]:
+    """Short versions of the measured loads, so that a JVM sees their code paths before it optimizes."""
+    seconds = min(2, preset.short)
+    short = replace(BRIEF, saturated=seconds, short=seconds, warmup=0)
+    return [*closed_loop_rows(short), _paced_row(short, "flushed", REHEARSAL_MB_PER_S), *read_rows(short)]
+
+
+def warm_up_row(preset: Preset) -> Row:
+    """Small requests at the maximum rate, because a JVM compiles a method after a number of calls."""
+    return _row("warm-up", "unflushed", ["--workload=durable-16p", *CONSUMERS, "--batch-size=4KiB"], preset.warm_step, 0)
+
+
+def failover_flags(preset: Preset) -> list[str]:
+    """The flags of `ringlog bench versus`. Each system keeps its default durability and timeouts."""
+    load = ["--workload=durable-16p", "--row=durable-16p-default", "--rate=1000", "--fault=kill@3s", "--duration=20s", "--warmup=3s"]
+    return [*load, f"--pairs={preset.pairs}", f"--broker-warmup={preset.failover_warmup}s", "--broker-cores=0,1", "--load-free"]
