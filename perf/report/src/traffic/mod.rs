@@ -2,6 +2,8 @@
 
 pub mod drain;
 pub mod events;
+mod fault_cause;
+pub mod fault_outcome;
 pub mod faults;
 pub mod generator;
 mod group_notes;

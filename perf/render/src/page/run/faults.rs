@@ -4,7 +4,6 @@ use maud::{Markup, html};
 use report::RunReport;
 use text::units;
 
-use crate::answer::capitalized;
 use crate::page::common::shell::folded;
 use crate::page::common::table::{cell, clipped, code, number, table, titled};
 
@@ -43,9 +42,6 @@ pub(crate) fn faults(document: &RunReport) -> Markup {
     html! {
         section {
             h2 { "Faults" }
-            @if let Some(sentence) = crate::faults::isrs(document, faults) {
-                p.lead { (capitalized(&sentence)) "." }
-            }
             (table(&["", "action", "effect"], &[], commands))
             @if !faults.timeouts.is_empty() {
                 p.lead.below { "Timeouts that decide the failover: " (faults.timeouts.join(", ")) "." }
