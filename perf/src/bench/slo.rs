@@ -24,6 +24,8 @@ const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reorder
 /// One limit.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Slo {
+    /// The metric's name as the user wrote it.
+    typed_name: String,
     key: String,
     metric: MetricSpec,
     limit: Limit,
@@ -34,7 +36,8 @@ pub struct Slo {
 impl Slo {
     /// Parses a limit such as `< 3ms` on the metric `name`.
     fn new(name: &str, limit: &str) -> Result<Slo, String> {
-        let (name, metric) = metric::resolve(name.trim()).map_err(|error| error.to_string())?;
+        let typed_name = name.trim().to_string();
+        let (name, metric) = metric::resolve(&typed_name).map_err(|error| error.to_string())?;
         let is_plain =
             metric.over.is_none() && !metric.path.contains('|') && metric::scope(&metric.path).is_none();
         let key = if is_plain { metric.path.clone() } else { name };
@@ -49,7 +52,7 @@ impl Slo {
         if is_bare && MetricUnit::of(unit_path).microseconds().is_some() {
             return Err(format!("the time {number} needs a unit; write {number}ms or {number}s"));
         }
-        Ok(Slo { key, metric, limit, text: text.to_string() })
+        Ok(Slo { typed_name, key, metric, limit, text: text.to_string() })
     }
 
     /// Returns the metric's path in `report.json`, or its name if no single path has its value.
@@ -132,6 +135,7 @@ impl Slo {
 
         let verdict = self.limit.judge(&self.figure(value, run, outcome));
         SloResult {
+            name: Some(self.typed_name.clone()),
             key: self.key.clone(),
             limit: self.text.clone(),
             value,
@@ -268,6 +272,15 @@ mod tests {
         assert!(held(&format!("produce.response_us.p99 > {}ms", (p99_us - 1.0) / 1e3)));
         assert!(held("throughput.records_per_s >= 1") && held("validity.late_share < 5%"));
         assert!(held("check.lost <= 0"));
+    }
+
+    #[test]
+    fn a_result_has_the_name_that_the_user_typed() {
+        let mut run = sample::run(1);
+        run.document.slo = vec![result("lost <= 0", &run), result("p99 < 1us", &run)];
+
+        let lines: Vec<String> = run.document.slo_lines().collect();
+        assert!(lines[0].starts_with("met: lost <= 0") && lines[1].contains(": p99 < 1us"), "{lines:?}");
     }
 
     #[test]

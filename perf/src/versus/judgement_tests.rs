@@ -78,7 +78,14 @@ fn versus_code(report: &RunReport, side: Side) -> u8 {
 #[test]
 fn every_command_judges_the_same_bad_runs() {
     let slo = |value, held| {
-        vec![SloResult { key: "fetch_us.p99".into(), limit: "< 3ms".into(), value, held, open: None }]
+        vec![SloResult {
+            name: None,
+            key: "fetch_us.p99".into(),
+            limit: "< 3ms".into(),
+            value,
+            held,
+            open: None,
+        }]
     };
     let late = |slo| invalid(500.0, "late", |report| (report.validity.late_share, report.slo) = (0.5, slo));
     let lost = run(500.0, |report| report.check.found.lost = 1);
@@ -142,7 +149,8 @@ fn every_command_gives_generated_runs_the_same_verdict_on_an_slo() {
 
             let value = 10_f64.powi(3 + random.below(6) as i32);
             let (key, limit) = ("fetch_us.max".into(), "< 3ms".into());
-            report.slo = vec![SloResult { key, limit, value: Some(value), held: value < 3e3, open: None }];
+            report.slo =
+                vec![SloResult { name: None, key, limit, value: Some(value), held: value < 3e3, open: None }];
         });
 
         let code = run.document.judgement().exit_code;

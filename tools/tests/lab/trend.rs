@@ -88,8 +88,14 @@ fn a_violated_slo_fails_without_a_baseline_and_cannot_be_accepted() {
     let root = tempfile::tempdir().unwrap();
     let mut report = nights()(0, 1.0);
     let key = "fetch_us.max".to_string();
-    report.slo =
-        vec![SloResult { key, limit: "< 1s".into(), value: Some(2e6), held: false, open: Some(false) }];
+    report.slo = vec![SloResult {
+        name: None,
+        key,
+        limit: "< 1s".into(),
+        value: Some(2e6),
+        held: false,
+        open: Some(false),
+    }];
     save_run(&root.path().join("0"), &report);
 
     let (code, text) = trend(root.path(), "--accept 0");

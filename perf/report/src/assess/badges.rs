@@ -61,7 +61,7 @@ impl RunReport {
         std::iter::once((severity, self.verdict_word())).chain(qualifiers.into_iter().flatten()).collect()
     }
 
-    /// One line per limit, such as `met: check.lost <= 0 · actual: 0`.
+    /// One line per limit, such as `met: lost <= 0 · actual: 0`.
     pub fn slo_lines(&self) -> impl Iterator<Item = String> {
         self.slo.iter().map(|slo| {
             let result = match self.slo_severity(slo) {
@@ -83,7 +83,7 @@ impl RunReport {
                 .uncounted_s(slo)
                 .map(|seconds| format!(", without {seconds:.1} s of later spikes"))
                 .unwrap_or_default();
-            format!("{result}: {} {} · actual: {actual}{partial}{spikes}", slo.key, slo.limit)
+            format!("{result}: {} {} · actual: {actual}{partial}{spikes}", slo.typed_name(), slo.limit)
         })
     }
 
@@ -112,7 +112,7 @@ mod tests {
     fn a_recovery_limit_that_disregards_a_later_outage_says_so_and_is_not_green() {
         let mut report = crate::sample::distributed::run(7).document;
         let (key, limit) = ("faults.recovery_s".to_string(), "< 10s".to_string());
-        report.slo = vec![SloResult { key, limit, value: Some(0.0), held: true, open: None }];
+        report.slo = vec![SloResult { name: None, key, limit, value: Some(0.0), held: true, open: None }];
         for (seconds, is_named) in [(0.0, false), (3.0, true)] {
             report.faults.as_mut().unwrap().commands[0].effect.unattributed_s = Some(seconds);
             assert_eq!(report.badges().contains(&(Severity::Warn, "LATER SPIKES")), is_named);

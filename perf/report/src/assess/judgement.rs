@@ -101,7 +101,7 @@ impl RunReport {
             (RunProblem::SloViolated, unmet().find_map(violation)),
             (
                 RunProblem::SloNotAssessed,
-                unmeasured.map(|slo| format!("{} was not measured or has too few samples", slo.key)),
+                unmeasured.map(|slo| format!("{} was not measured or has too few samples", slo.typed_name())),
             ),
             (
                 RunProblem::ExceededRate,
@@ -145,19 +145,29 @@ fn exit_code(report: &RunReport) -> u8 {
 
 fn data_errors(report: &RunReport) -> Option<String> {
     let found = report.check.found;
+    let explanation = report.loss_explanation().unwrap_or_default();
     (report.check.verdict == CheckVerdict::Failed).then(|| {
         format!(
-            "the data check failed: {} lost, {} duplicate, {} reordered, {} corrupt",
+            "the data check failed: {} lost, {} duplicate, {} reordered, {} corrupt{explanation}",
             found.lost, found.duplicate, found.reordered, found.corrupt
         )
     })
 }
 
 impl SloResult {
-    /// The limit with its metric's display name, such as `produce p99 < 3ms`. `--slo` accepts this text.
+    /// The limit with its metric's display name, such as `produce p99 < 3ms`, however the user spelt that name. `--slo`
+    /// accepts this text.
     pub fn text(&self) -> String {
-        let label = metric::lookup(&self.key).map_or_else(|| self.key.clone(), |(_, spec)| spec.label);
-        format!("{label} {}", self.limit)
+        format!("{} {}", self.label(), self.limit)
+    }
+
+    /// The metric's name as the user wrote it, or else its display name.
+    pub(crate) fn typed_name(&self) -> String {
+        self.name.clone().unwrap_or_else(|| self.label())
+    }
+
+    fn label(&self) -> String {
+        metric::lookup(&self.key).map_or_else(|| self.key.clone(), |(_, spec)| spec.label)
     }
 
     /// The measured value with its unit.
@@ -168,5 +178,5 @@ impl SloResult {
 }
 
 fn violation(slo: &SloResult) -> Option<String> {
-    Some(format!("{} was missed with {}", slo.text(), slo.value_text()?))
+    Some(format!("{} {} was missed with {}", slo.typed_name(), slo.limit, slo.value_text()?))
 }

@@ -16,7 +16,14 @@ fn factor(rate: f64, change: impl FnOnce(&mut RunReport)) -> Option<LimitingFact
 }
 
 fn missed_slo(value: Option<f64>) -> SloResult {
-    SloResult { key: "end_to_end_us.p90".into(), limit: "< 1ms".into(), value, held: false, open: None }
+    SloResult {
+        name: None,
+        key: "end_to_end_us.p90".into(),
+        limit: "< 1ms".into(),
+        value,
+        held: false,
+        open: None,
+    }
 }
 
 #[test]
@@ -206,8 +213,14 @@ fn steal_time_is_blamed_only_if_it_is_large_enough_to_explain_the_failure() {
         steal(&mut run.document);
         run.latency.end_to_end.as_mut().unwrap().record_n(slow_ms * 1_000_000, slow_records).unwrap();
         let (key, limit) = ("end_to_end_us.p99".into(), "< 100ms".into());
-        run.document.slo =
-            vec![SloResult { key, limit, value: Some(slow_ms as f64 * 1e3), held: false, open: None }];
+        run.document.slo = vec![SloResult {
+            name: None,
+            key,
+            limit,
+            value: Some(slow_ms as f64 * 1e3),
+            held: false,
+            open: None,
+        }];
         assert_eq!(assess(&run, "01", 500.0, false).stopped_by, Some(expected));
     }
 }

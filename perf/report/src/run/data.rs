@@ -503,6 +503,8 @@ impl MachineFingerprint {
 /// The result of one service level objective.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SloResult {
+    /// The metric's name as the user wrote it. `None` in the reports of earlier releases.
+    pub name: Option<String>,
     /// The metric's path in `report.json`.
     pub key: String,
     /// The limit as written, for example `< 3ms`.

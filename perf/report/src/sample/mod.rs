@@ -275,6 +275,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         events: Vec::new(),
         setup: SetupTimes { created_ms: 4.2, led_ms: 6.8, touched_ms: 9.1 },
         slo: vec![SloResult {
+            name: Some("p99".to_string()),
             key: "produce.response_us.p99".to_string(),
             limit: "< 50ms".to_string(),
             value: Some(4_600.0),

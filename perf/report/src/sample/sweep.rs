@@ -30,7 +30,8 @@ impl SampleSystem {
         let held = value.is_some_and(|us| us <= limit_ms * 1e3);
 
         let limit = format!("<= {limit_ms}ms");
-        run.document.slo = vec![SloResult { key: path.to_string(), limit, value, held, open: None }];
+        run.document.slo =
+            vec![SloResult { name: None, key: path.to_string(), limit, value, held, open: None }];
         run
     }
 
