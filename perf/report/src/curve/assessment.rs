@@ -10,6 +10,7 @@ use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::judge::{Figure, Limit, LimitVerdict, Measurement, Noise, Reason, RunFacts};
 use crate::run::data::{RATE_TOLERANCE, SloResult};
+use crate::traffic::fault_outcome::FaultOutcome;
 
 /// Why a rate does not pass, with the measured values as text.
 type Objection = (LimitingFactor, String);
@@ -21,6 +22,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint 
     let consumers = ConsumerProgress::of(report);
     let (stopped_by, reason) = objection(run, consumers, refused).unzip();
     let (cpu_seconds, gb) = (report.broker_cpu_seconds(), report.throughput.bytes as f64 / 1e9);
+    let has_timed_faults = report.faults.as_ref().is_some_and(|faults| faults.timed().next().is_some());
     let mut point = CurvePoint {
         records_per_s: planned,
         achieved_records_per_s: report.throughput.records_per_s,
@@ -39,6 +41,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint 
         throttling: report.quota_limit(),
         monitoring_notes: report.monitoring_notes.clone(),
         host_warnings: report.broker.host_warnings.clone(),
+        faults: FaultOutcome::of(&[report]).filter(|_| has_timed_faults),
         slo: report.slo.clone(),
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),

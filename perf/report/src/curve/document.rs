@@ -200,6 +200,13 @@ impl CurveDocument {
         self.found = is_search.then(|| self.sustainable.clone());
     }
 
+    /// States the effect of the faults at the highest sustainable rate, or else at the lowest tested one.
+    pub fn fault_sentence(&self) -> Option<String> {
+        let (best, next) = bracket(&self.points);
+        let point = best.or(next)?;
+        Some(format!("At {} records/s, {}", rate_text(point.records_per_s), point.faults.as_ref()?.sentence))
+    }
+
     /// The highest rate that passed.
     pub fn highest_sustainable(&self) -> Option<&CurvePoint> {
         bracket(&self.points).0

@@ -11,6 +11,7 @@ use crate::latency::figures::Percentiles;
 use crate::latency::percentile::Percentile;
 use crate::latency::quantile::STANDARD_PERCENTILES;
 use crate::run::data::{LatencySet, RATE_TOLERANCE, SloResult};
+use crate::traffic::fault_outcome::FaultOutcome;
 
 /// One tested rate.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,6 +54,8 @@ pub struct CurvePoint {
     pub monitoring_notes: Vec<String>,
     /// The failed checks of the broker hosts.
     pub host_warnings: Vec<String>,
+    /// The effect of the faults during the trial. `None` if there were none, or a broker was only down throughout.
+    pub faults: Option<FaultOutcome>,
     /// The result of each `--slo`.
     pub slo: Vec<SloResult>,
     /// CPU time of all brokers during the measurement, if it is known.

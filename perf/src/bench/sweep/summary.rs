@@ -25,6 +25,9 @@ pub(super) fn line(document: &CurveDocument, point: &CurvePoint) -> String {
     if point.consumers.is_some() {
         line += &format!("  end-to-end {percentile} {:>7}", time(PointLatency::EndToEnd, percentile));
     }
+    if let Some(ms) = point.faults.as_ref().and_then(|faults| faults.pause_ms) {
+        line += &format!("  pause {:>7}", units::with_unit(ms, "ms"));
+    }
     let [mark, tally] = [point.latency_mark(percentile), point.tally()]
         .map(|text| text.map(|text| format!(" ({text})")).unwrap_or_default());
     format!("{line}{mark}  {}{tally}", point.verdict())
@@ -33,6 +36,7 @@ pub(super) fn line(document: &CurveDocument, point: &CurvePoint) -> String {
 /// Formats the result, followed by the rates that decide a search, or by all rates of a curve.
 pub(super) fn summary(document: &CurveDocument) -> String {
     let mut lines = vec![format!(" {}.", document.sustainable.sentence)];
+    lines.extend(document.fault_sentence().map(|sentence| format!(" {sentence}.")));
 
     let (best, next) = bracket(&document.points);
     let points: Vec<&CurvePoint> = match document.kind {
@@ -91,6 +95,17 @@ mod tests {
 
         let text = summary(&document);
         assert!(text.lines().next().unwrap().contains("is sustainable with one broker down"), "{text}");
+    }
+
+    #[test]
+    fn a_curve_with_faults_states_the_pause() {
+        let run = sample::distributed::run(7);
+        let mut document = CurveDocument::new(&run.document);
+        document.points = vec![report::curve::assess(&run, "01", 1e3, false)];
+        document.conclude();
+
+        let text = summary(&document);
+        assert!(text.contains("the longest pause was 812 ms") && text.contains("pause  812 ms"), "{text}");
     }
 
     #[test]

@@ -111,6 +111,16 @@ pub(crate) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> Ma
     let produce = BTreeSet::from([P50.into(), P99.into(), STANDARD_PERCENTILES[3].into(), main]);
     columns.extend(produce.into_iter().map(|percentile| timed(PointLatency::Response, percentile)));
     columns.push(timed(PointLatency::EndToEnd, main));
+
+    let ms: fn(f64) -> String = |ms| units::with_unit(ms, "ms");
+    let us: fn(f64) -> String = |us| units::with_unit(us, "us");
+    let seconds: fn(f64) -> String = |seconds| units::with_unit(seconds, "s");
+    columns.extend([
+        plain("longest pause", "faults.pause_ms", |point| point.faults.as_ref()?.pause_ms, ms),
+        plain("degraded p99", "faults.degraded_p99_us", |point| point.faults.as_ref()?.degraded_p99_us, us),
+        plain("recovery", "faults.recovery_s", |point| point.faults.as_ref()?.recovery_s, seconds),
+        plain("ISRs full", "faults.isr_recovery_s", |point| point.faults.as_ref()?.isr_recovery_s, seconds),
+    ]);
     columns.push(plain(
         "CPU s/GB",
         "cpu_seconds_per_gb",
