@@ -48,6 +48,14 @@ pub struct TimelineEvent {
 }
 
 impl TimelineEvent {
+    /// The few words that mark the event in a chart. For a fault, they are its label without the broker's roles.
+    pub fn name(&self) -> &str {
+        match self.kind {
+            EventKind::Fault => self.label.split_once(" (").map_or(self.label.as_str(), |(action, _)| action),
+            kind => kind.name(),
+        }
+    }
+
     /// States the kind, time and details of the event.
     pub fn sentence(&self) -> String {
         format!("{} at {:.1} s: {}", self.kind.name(), self.start_s, self.label)

@@ -1,13 +1,14 @@
 //! Numbered marks for events in the charts over time, and the table that explains them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use maud::{Markup, html};
 use report::traffic::events::{EventKind, TimelineEvent};
 use text::units;
 
 use crate::page::chart::axis::{Scale, time_label};
-use crate::page::chart::frame::{self, Band, RIGHT};
+use crate::page::chart::frame::{self, Band, WIDTH};
 use crate::page::common::html::{concat, figure, place};
 use crate::page::common::table::{cell, clipped, number, numeric, table};
 
@@ -15,10 +16,10 @@ use crate::page::common::table::{cell, clipped, number, numeric, table};
 const MARKS_MAX: usize = 200;
 /// The minimum width of a mark, which keeps a short event visible in a long run.
 const WIDTH_MIN: f64 = 1.0;
-/// The width needed for an event's number on a phone. `NAME_WIDTH` is the width for its number and name on a wide
-/// screen.
+/// The width needed for an event's number on a phone.
 const NUMBER_WIDTH: f64 = 34.0;
-const NAME_WIDTH: f64 = 130.0;
+/// The width of a character of its name, which only a wide screen shows.
+const CHARACTER_WIDTH: f64 = 7.0;
 const ROW_HEIGHT: f64 = 22.0;
 /// Distance from the plot area to the first row of labels.
 const BELOW: f64 = 42.0;
@@ -67,17 +68,33 @@ pub(crate) fn draw(events: &[TimelineEvent], across: Scale, band: Band) -> Marku
                 continue;
             }
 
-            free_x = x + NUMBER_WIDTH;
-            let name_fits = x + NAME_WIDTH <= marks.peek().map_or(RIGHT, |(next, _)| across.at(next.start_s));
-            shapes.push(html! {
-                text.event-label x=(place(x)) y=(place(y)) {
-                    (number)
-                    @if name_fits { tspan.side { " · " (kind.name()) } }
-                }
-            });
+            let next_x = marks.peek().map_or(WIDTH, |(next, _)| across.at(next.start_s));
+            let (label, end_x) = label(&number, event.name(), (x, y), free_x..next_x);
+            shapes.push(label);
+            free_x = end_x;
         }
     }
     concat(shapes)
+}
+
+/// Writes an event's number at `x`, and its name on the side where it fits into `free`. Also returns the label's end.
+fn label(number: &str, name: &str, (x, y): (f64, f64), free: Range<f64>) -> (Markup, f64) {
+    let name_width = name.chars().count() as f64 * CHARACTER_WIDTH;
+    let number_end = x + NUMBER_WIDTH;
+    let fits_after = number_end + name_width <= free.end;
+    let fits_before = x - NUMBER_WIDTH - name_width >= free.start;
+
+    if !fits_after && fits_before {
+        let label = html! {
+            text.event-label x=(place(x)) y=(place(y)) text-anchor="end" { tspan.side { (name) " · " } (number) }
+        };
+        return (label, x);
+    }
+
+    let label = html! {
+        text.event-label x=(place(x)) y=(place(y)) { (number) @if fits_after { tspan.side { " · " (name) } } }
+    };
+    (label, if fits_after { number_end + name_width } else { number_end })
 }
 
 /// Lists the events of a run that lasted `end_s`, with times formatted as on the charts' time axis. Empty if there
@@ -93,7 +110,7 @@ pub(crate) fn list(events: &[TimelineEvent], end_s: f64) -> Markup {
                 &units::latency((event.length_s * 1e9) as u64),
             )
         });
-        let name = format!("{mark} · {}", event.kind.name());
+        let name = format!("{mark} · {}", event.name());
         vec![cell(name), cell(clipped(&event.label)), numeric(start), number(length)]
     });
     table(&["event", "details"], &["start", "duration"], rows)
@@ -109,7 +126,7 @@ mod tests {
             .map(|(kind, start_s)| TimelineEvent { kind, start_s, length_s: 0.0, label: String::new() });
         let table = list(&events, 10.0).0;
         let chart =
-            draw(&events, Scale::linear((0.0, 10.0), (0.0, RIGHT)), Band { top: 0.0, bottom: 90.0 }).0;
+            draw(&events, Scale::linear((0.0, 10.0), (0.0, WIDTH)), Band { top: 0.0, bottom: 90.0 }).0;
         assert!(chart.contains(">C2<") && chart.contains(">1<"), "{chart}");
         assert!(table.contains(">C2 · command") && table.contains(">1 · leader change"), "{table}");
     }
