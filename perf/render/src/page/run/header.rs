@@ -13,6 +13,7 @@ use report::{RunReport, identity};
 use text::{calendar, units};
 
 use super::facts::{self, shortened, term};
+use super::named;
 use crate::answer::{answer, bottleneck, capitalized};
 use crate::page::common::html::{figure, join};
 use crate::page::common::shell;
@@ -36,7 +37,7 @@ pub(crate) fn header(document: &RunReport, chart: &Markup, tables: &Markup) -> M
         &shortened(&identity::title(&document.workload, &document.broker), TITLE_SHOWN_MAX),
         &shell::load_line(document),
         &format!("{}.", result(document)),
-        html! { div.status { (term("Validity", join(badges, " "))) } (chart) },
+        html! { div.status { (term("Validity", join(badges, " "))) } (named::groups(document)) (chart) },
     );
 
     html! {

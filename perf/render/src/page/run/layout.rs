@@ -76,7 +76,7 @@ const FETCH: [Operation; 1] = [Operation {
 type Section = fn(&RunReport) -> Markup;
 
 /// The sections that are not folded, because only a user who asked for their figures has them.
-const OPEN_SECTIONS: [Section; 3] = [faults::faults, super::named::groups, super::named::topics];
+const OPEN_SECTIONS: [Section; 2] = [faults::faults, super::named::topics];
 
 const CLIENT_SECTIONS: [Section; 5] = [
     transactions::transactions,

@@ -10,7 +10,7 @@ use text::units;
 use crate::page::common::html::figure;
 use crate::page::common::table::{TableCell, clipped, number, numeric, table, titled};
 
-/// Renders the section on named groups. It is empty without any.
+/// Renders the table of named groups, which precedes the first chart. It is empty without any.
 pub(crate) fn groups(document: &RunReport) -> Markup {
     if document.per_group.is_empty() {
         return Markup::default();
@@ -30,20 +30,15 @@ pub(crate) fn groups(document: &RunReport) -> Markup {
     ];
     let rows = document.per_group.iter().enumerate().map(|(index, group)| group_cells(index, group));
     html! {
-        section {
-            h2 { "Groups" }
-            p.lead {
-                "End-to-end latency runs from the scheduled send until a member begins to process the record. Lag is \
-                 in records."
-            }
-            (table(&["group"], &headings, rows))
+        (table(&["group"], &headings, rows))
+        p.sub {
+            "End-to-end latency runs from the scheduled send until a member begins to process the record. Lag is in \
+             records."
             @if let Some(note) = document.calculated_note() {
-                p.lead.below {
-                    "The " (clipped(&note)) ". After the load, members read their backlog at full speed, and each \
-                     record is timed as if it had waited for its turn. A topic's latency includes these samples."
-                }
+                " The " (clipped(&note)) ". After the load, members read their backlog at full speed, and each \
+                 record is timed as if it had waited for its turn. A topic's latency includes these samples."
             }
-            @if let Some(note) = document.totals_note() { p.lead.below { "Elsewhere on this page, " (clipped(&note)) "." } }
+            @if let Some(note) = document.totals_note() { " Elsewhere on this page, " (clipped(&note)) "." }
         }
     }
 }
