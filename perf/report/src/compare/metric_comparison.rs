@@ -7,6 +7,10 @@ use super::metric::MetricSpec;
 use super::stats::{self, BetterDirection, Comparison, PAIRS_MIN};
 use crate::judge::{Figure, Finding, Reason, compare_figures};
 
+/// The paired change counts as the change of the medians if the two ratios are within this share of each other, which
+/// is about the rounding of a figure with three digits.
+const AGREEMENT: f64 = 0.005;
+
 /// The comparison of one metric between two sides. It is an element of `metrics` in `comparison.json`, and a row in
 /// comparison tables and pages.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -122,6 +126,33 @@ impl MetricComparison {
             (false, true) => "down to zero".to_owned(),
             _ => units::change(self.comparison.median_ratio),
         }
+    }
+
+    /// The ratio of the sides' medians, unless a value is missing or zero.
+    fn ratio_of_medians(&self) -> Option<f64> {
+        Some(self.b? / self.a?).filter(|ratio| ratio.is_normal())
+    }
+
+    /// Whether a reader who divides the medians gets the paired change, which is the median of the pairs' ratios.
+    pub(super) fn medians_show_change(&self) -> bool {
+        let is_close = |ratio: f64| (ratio / self.comparison.median_ratio - 1.0).abs() <= AGREEMENT;
+        self.ratio_of_medians().is_none_or(is_close) && self.disagreement().is_none()
+    }
+
+    /// Explains a paired change in the opposite direction to the change of the medians.
+    pub(super) fn disagreement(&self) -> Option<String> {
+        let of_medians = self.ratio_of_medians()?;
+        let is_opposite = (of_medians - 1.0) * (self.comparison.median_ratio - 1.0) < 0.0;
+
+        (is_opposite && self.shown(self.a) != self.shown(self.b)).then(|| {
+            format!(
+                "{}: the medians differ by {}, but the pairs by {}. The pairs decide, because drift affects both \
+                 runs of a pair",
+                self.label,
+                units::change(of_medians),
+                self.change_words()
+            )
+        })
     }
 
     /// Formats the ends of the change's interval, unless there is none or a zero makes them meaningless.

@@ -40,12 +40,17 @@ pub fn verdict(document: &ComparisonDocument) -> String {
 /// States the medians of both sides, the change, its interval and the threshold.
 fn figures(row: &MetricComparison) -> String {
     let interval = row.interval_words().map(|ends| format!("{INTERVAL} {ends}, ")).unwrap_or_default();
-    format!(
-        "{} {} → {}, {} ({interval}threshold {})",
-        row.label,
-        row.shown(row.a),
-        row.shown(row.b),
-        row.change_words(),
-        row.threshold_words()
-    )
+    let bounds = format!("{interval}threshold {}", row.threshold_words());
+    let [a, b] = [row.a, row.b].map(|median| row.shown(median));
+    let change = row.change_words();
+
+    // An arrow claims that the change leads from one median to the other.
+    if row.medians_show_change() {
+        format!("{} {a} → {b}, {change} ({bounds})", row.label)
+    } else {
+        format!(
+            "{} {change} in the median pair ({bounds}), with medians of {a} for A and {b} for B",
+            row.label
+        )
+    }
 }
