@@ -1,14 +1,17 @@
 //! An overlay as text.
 
 use console::truncate_str;
-use report::compare::overlay::{OverlayDocument, OverlayEntry};
+use report::compare::overlay::{OverlayDocument, OverlayEntry, source_id};
 use report::compare::source::{LatencySummary, Operation, Source, SourceFacts};
 use report::identity;
 use report::run::data::CheckVerdict;
+use report::traffic::fault_outcome::FaultOutcome;
 use text::units;
 
 use super::headline;
+use super::series::reports;
 use super::writer::TextFormat;
+use crate::faults;
 
 /// The headings of [`fact_cells`].
 pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
@@ -34,7 +37,7 @@ pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
 
 /// The answer, the figures of the `sources` that `document` describes, and the notes.
 pub fn render(document: &OverlayDocument, sources: &[Source], format: TextFormat) -> String {
-    let notes = format.notes(&document.notes());
+    let notes = format.notes(&fault_sentences(sources)) + &format.notes(&document.notes());
     if let Some(parameter) = &document.parameter {
         let answer = headline::result(&headline::named_by(parameter, sources.to_vec()), &document.metrics);
         return format.heading(&answer) + &value_table(document, parameter, format) + &notes;
@@ -47,6 +50,14 @@ pub fn render(document: &OverlayDocument, sources: &[Source], format: TextFormat
         out += &latency_table(document, operation, format);
     }
     out + &notes
+}
+
+fn fault_sentences(sources: &[Source]) -> Vec<String> {
+    let sentence = |(index, source)| {
+        let reports: Vec<_> = reports(source).collect();
+        Some(faults::of_variant(&source_id(index), &FaultOutcome::of(&reports)?, reports.len()))
+    };
+    sources.iter().enumerate().filter_map(sentence).collect()
 }
 
 /// Service time closely follows response time, so it is left to the page unless a source has nothing else.

@@ -10,6 +10,8 @@ use report::run::data::displayed_durability;
 use text::terminal::Screen;
 
 use super::table::{Table, in_markdown};
+use crate::faults;
+use crate::lines::line;
 
 /// Formats the verdict and the deciding metrics for a terminal. Intervals and thresholds are omitted if they do not
 /// fit.
@@ -17,6 +19,7 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
     let deciding: Vec<_> = document.primary().cloned().collect();
     let mut out = format!("VERDICT  {}\n{}", verdict(document), head(document));
     out.push_str(&Table { rows: &deciding, ..table(document) }.text(screen.width));
+    fault_sentences(document).for_each(|sentence| line(&mut out, &sentence));
 
     // The label of a side already names its settings.
     if document.b.label.is_none() && !document.differences.is_empty() {
@@ -33,6 +36,11 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
     screen.shown(&out)
 }
 
+fn fault_sentences(document: &ComparisonDocument) -> impl Iterator<Item = String> {
+    let sides = [("A", &document.a), ("B", &document.b)].into_iter();
+    sides.filter_map(|(name, side)| Some(faults::of_variant(name, side.faults.as_ref()?, document.pairs)))
+}
+
 fn table(document: &ComparisonDocument) -> Table<'_> {
     Table { sides: ["median A", "median B"], says: RatioKind::Change, rows: &document.metrics }
 }
@@ -40,6 +48,10 @@ fn table(document: &ComparisonDocument) -> Table<'_> {
 /// Formats the comparison as Markdown, for a pull request.
 pub fn markdown(document: &ComparisonDocument) -> String {
     let mut out = format!("**{}**\n\n", in_markdown(&verdict(document)));
+    for sentence in fault_sentences(document) {
+        let _ = writeln!(out, "{}\n", in_markdown(&sentence));
+    }
+
     let head = head(document);
     // The fence must be longer than any run of backticks in a name.
     let fence = "`".repeat(3 + head.split(|character| character != '`').map(str::len).max().unwrap_or(0));

@@ -14,13 +14,15 @@ use crate::answer::capitalized;
 pub(crate) struct VariantValue {
     pub(crate) value: f64,
     pub(crate) range: Option<(f64, f64)>,
+    /// The number of runs that have a value.
+    pub(crate) runs: usize,
 }
 
 impl VariantValue {
     fn of_runs(mut values: Vec<f64>) -> Option<VariantValue> {
         values.sort_by(f64::total_cmp);
         let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
-        Some(VariantValue { value: stats::median(values)?, range })
+        Some(VariantValue { runs: values.len(), value: stats::median(values)?, range })
     }
 }
 
@@ -87,7 +89,7 @@ impl MetricSeries {
                     summary.values()[column]?
                 }
             };
-            Some(VariantValue { value, range: None })
+            Some(VariantValue { value, range: None, runs: 1 })
         };
 
         MetricSeries {

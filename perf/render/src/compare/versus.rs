@@ -55,7 +55,7 @@ pub fn markdown(document: &VersusReport) -> String {
     }
     text.push_str(
         "\nFigures are medians, with the range of the runs. A factor has the range of its pairs, or from five pairs \
-         on its 95 % confidence interval.\n\n",
+         on its 99 % confidence interval.\n\n",
     );
     for (mark, meaning) in marks::legend(&document.marks()) {
         text.push_str(&format!("- *{mark}*: {meaning}\n"));
@@ -176,7 +176,7 @@ pub(crate) fn answer(row: &RowDocument) -> Option<String> {
     let outcome = match (result.not_comparable, compared.why_undecided()) {
         (Some(reason), _) => format!("not comparable, because {}", reason.words()),
         _ if seen.pairs == 0 => "not comparable, because no pair of runs has it".to_string(),
-        (None, Some(why)) => format!("{factor} times {direction}, but undecided ({why})"),
+        (None, Some(why)) => format!("{factor} times {direction} in the median pair, but undecided ({why})"),
         _ if result.finding == Finding::Pass => {
             format!("Ringlog is at most {} worse, in {pairs}", compared.threshold_words())
         }
@@ -198,9 +198,14 @@ pub fn print(row: &RowDocument) {
 
 /// Formats the answer, the main metrics and the conditions of each side. The page has the other metrics.
 fn results(row: &RowDocument) -> String {
+    // The figures of a failure test end with the duplicates, and belong together.
+    let last_of_fault = row.results.iter().position(|result| result.figure == "duplicated");
+    let last_required = last_of_fault.filter(|_| fault(row, Side::Ours).is_some()).unwrap_or(0);
+
     let mut shown = Vec::new();
     for (index, result) in row.results.iter().enumerate() {
-        let is_main = index == 0 || (result.not_comparable.is_none() && shown.len() < METRICS_SHOWN);
+        let is_main =
+            index <= last_required || (result.not_comparable.is_none() && shown.len() < METRICS_SHOWN);
         if is_main || (result.not_comparable.is_none() && result.finding == Finding::Regression) {
             shown.push(result);
         }
@@ -224,10 +229,17 @@ fn results(row: &RowDocument) -> String {
 
     let table = TableLayout { indent: 0, right_aligned: 1..3, width: None }.render(&cells);
     let mut lines = Vec::from_iter(answer(row));
+    lines.extend([Side::Ours, Side::Theirs].into_iter().filter_map(|side| fault(row, side)));
     lines.extend(table.lines().map(str::to_string));
     lines.extend([Side::Ours, Side::Theirs].into_iter().filter_map(|side| conditions(row, side)));
     lines.extend(clock_note(row.slots.iter()));
     lines.iter().map(|line| format!("        {line}\n")).collect()
+}
+
+/// Says what failed in a side's median run.
+fn fault(row: &RowDocument, side: Side) -> Option<String> {
+    let cause = row.median_run(side)?.conditions.faults.as_ref()?;
+    Some(format!("{}: {cause}", row.side_names()[usize::from(side == Side::Theirs)]))
 }
 
 /// Lists each mark of a side once.
@@ -260,6 +272,27 @@ mod tests {
         let mut row = report::versus::sample::document().rows.remove(0);
         (row.results[0].unit, row.results[0].ours) = ("of 1".to_string(), Some(0.987));
         assert!(results(&row).contains("98.7 %"));
+    }
+
+    #[test]
+    fn the_terminal_names_a_fault_and_shows_all_its_figures() {
+        let mut row = report::versus::sample::document().rows.remove(0);
+        let figures =
+            ["p99", "throughput", "p99-degraded", "recovery-time", "isr-recovery-time", "lost", "duplicated"];
+        let named = |figure: &str| ResultDocument {
+            figure: figure.to_string(),
+            label: figure.to_string(),
+            finding: Finding::Pass,
+            ..row.results[0].clone()
+        };
+        row.results = figures.map(named).to_vec();
+        let conditions =
+            report::versus::document::RunConditions::of(&report::sample::distributed::run(7).document);
+        row.slots.iter_mut().for_each(|slot| slot.conditions = conditions.clone());
+
+        let text = results(&row);
+        assert_eq!(text.matches("a command ran at 5 s").count(), 2, "{text}");
+        assert!(figures.iter().all(|figure| text.contains(figure)), "{text}");
     }
 
     #[test]

@@ -13,10 +13,11 @@ use super::metric_comparison::MetricComparison;
 use super::runs::{self, RunSet};
 use super::stats::PAIRS_MIN;
 use super::threshold::Thresholds;
-use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::judge::{Figure, Finding, LimitVerdict, RunFacts, is_usual};
 use crate::latency::figures::Percentiles;
+use crate::traffic::fault_outcome::FaultOutcome;
+use crate::{Run, RunReport};
 
 /// Schema version of the comparison document.
 pub const COMPARISON_SCHEMA_VERSION: u32 = 2;
@@ -130,6 +131,8 @@ pub struct SideDocument {
     pub merged: MergedLatencies,
     /// Whether the broker was saturated in most runs.
     pub saturated: bool,
+    /// The effect of the faults in the paired runs, if they had any.
+    pub faults: Option<FaultOutcome>,
 }
 
 /// The merged latency percentiles of one side, in microseconds.
@@ -182,8 +185,8 @@ pub fn compare(a: &RunSet, b: &RunSet, choices: VerdictOptions) -> ComparisonDoc
         failure,
         warnings: warnings(a, b, pairs.len(), &metrics, gaps, &choices),
         differences: comparability::differences(&a.runs, &b.runs),
-        a: side(a),
-        b: side(b),
+        a: side(a, pairs.iter().map(|(run, _)| &run.document).collect()),
+        b: side(b, pairs.iter().map(|(_, run)| &run.document).collect()),
         metrics,
         command_line: choices.command_line,
     }
@@ -302,13 +305,14 @@ fn warnings(
     }
 
     out.extend(gaps);
+    out.extend(metrics.iter().filter(|row| row.primary).filter_map(MetricComparison::disagreement));
     for name in choices.primary.iter().filter(|name| metrics.iter().all(|row| row.metric != **name)) {
         out.push(format!("{name} was not measured on both sides"));
     }
     out
 }
 
-fn side(side: &RunSet) -> SideDocument {
+fn side(side: &RunSet, paired: Vec<&RunReport>) -> SideDocument {
     let first = &side.runs[0].document;
     let latency = &side.latency;
     SideDocument {
@@ -318,6 +322,7 @@ fn side(side: &RunSet) -> SideDocument {
         tool_version: first.tool_version.clone(),
         runs: side.runs.iter().map(|run| run.document.run_id.clone()).collect(),
         saturated: is_usual(&side.runs, |run| run.document.saturation().is_some()),
+        faults: FaultOutcome::of(&paired),
         merged: MergedLatencies {
             response_us: Percentiles::of(latency.produce_response.as_ref()),
             service_us: Percentiles::of(latency.produce_service.as_ref()),

@@ -12,6 +12,7 @@ use crate::judge::{Distribution, LimitVerdict, LoadShape, Noise, Reason, RunFact
 use crate::run::data::{BrokerFacts, DurabilityMode};
 use crate::run::document::IntervalDocument;
 use crate::run::limit::LimitingPart;
+use crate::traffic::faults::Faults;
 
 /// A closed loop is not steady if its first and last third differ by more than this share of the larger.
 const DRIFT_MAX: f64 = 0.2;
@@ -55,6 +56,8 @@ pub struct RunConditions {
     /// How the replicas fell behind, even if they recovered. While a follower is outside the ISR, no request waits
     /// for it.
     pub replicas_behind: Option<String>,
+    /// What the run's faults did to which broker.
+    pub faults: Option<String>,
     /// Whether the consumers' backlog grew.
     pub consumers_behind: bool,
     /// Whether the run did not meet an SLO, so that a plain run would exit with 99.
@@ -113,6 +116,7 @@ impl RunConditions {
             generator_saturated: facts.has(Reason::GeneratorLimited),
             backlog: report.backlog_growth(),
             replicas_behind: report.replicas_caveat(),
+            faults: report.faults.as_ref().map(Faults::cause),
             consumers_behind: facts.has(Reason::ConsumersBehind),
             slo_unmet: slos == LimitVerdict::Unmet,
             slo_open: slos == LimitVerdict::Open,

@@ -175,6 +175,7 @@ fn parts<'a>(
         },
         load: load.unwrap_or_else(|| common_load(&[])),
         result: result(series),
+        leading_table: Markup::default(),
         chart: latency(series, asked, main, here, budget),
         table: html! { (summary(series, main)) (approximations(&approximated)) },
         badge: None,
@@ -230,7 +231,10 @@ fn result(series: &[RateSeries<'_>]) -> String {
 
     match ranked[..] {
         [] => String::new(),
-        [only] => format!("{}.", only.sweep.sustainable.sentence),
+        [only] => {
+            let faults = only.sweep.fault_sentence().map(|sentence| format!(" {sentence}."));
+            format!("{}.{}", only.sweep.sustainable.sentence, faults.unwrap_or_default())
+        }
         [low, .., high] => format!("{}, and {}.", words(high), words(low)),
     }
 }

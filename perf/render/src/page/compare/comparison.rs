@@ -15,7 +15,7 @@ use text::units;
 
 use super::layout::paragraph;
 use super::ratios::{self, Line, TableHeadings};
-use super::variant_table::limit_cell;
+use super::variant_table::{fault_table, limit_cell};
 use super::{overlay, variants};
 use crate::answer::capitalized;
 use crate::compare::headline::headline;
@@ -59,6 +59,7 @@ pub(crate) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
     let pairs =
         units::counted(document.pairs as u64, if document.interleaved { "interleaved pair" } else { "pair" });
     page.result = format!("{}. B against A in {pairs}.", capitalized(&sentence::verdict(document)));
+    page.leading_table = fault_table(&paired);
     page.table = deciding_table(document, &sources);
     page.badge = Some(document.finding.badge());
     page.caveats.clone_from(&document.warnings);

@@ -21,6 +21,8 @@ pub(crate) struct ComparisonPage<'a> {
     pub(crate) title: String,
     pub(crate) load: String,
     pub(crate) result: String,
+    /// The table that precedes the chart, if the answer has more figures than its sentence.
+    pub(crate) leading_table: Markup,
     /// The main chart, which has all variants in it.
     pub(crate) chart: Markup,
     pub(crate) table: Markup,
@@ -39,6 +41,7 @@ impl ComparisonPage<'_> {
         let title = shortened(&self.title, 200);
         let chart = html! {
             @if let Some((class, word)) = self.badge { div.status { span.badge.(class) { (clipped(word)) } } }
+            (self.leading_table)
             (self.chart)
         };
 

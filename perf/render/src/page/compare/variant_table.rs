@@ -6,8 +6,10 @@ use report::compare::overlay::short_names;
 use report::compare::source::{Operation, Source};
 use report::compare::stats;
 use report::curve::rate_text;
+use report::run::data::CheckVerdict;
 use report::run::limit::LimitingPart;
 use report::traffic::drain::{BacklogDrain, BacklogSource};
+use report::traffic::fault_outcome::{cause, shortfall};
 use text::units;
 
 use super::layout::distinct;
@@ -28,15 +30,9 @@ const FAULT_COLUMNS: [(&str, &str); 4] = [
     ("ISR recovery time", "isr_recovery_time"),
 ];
 
-/// Renders the table that belongs to the metric `headline`.
-pub(crate) fn table(sources: &[Source], headline: &MetricSeries) -> Markup {
-    if headline.is_of_fault {
-        fault_table(sources)
-    } else if all_drain(sources) {
-        drain_table(sources)
-    } else {
-        latency_table(sources)
-    }
+/// Renders the figures of the drains, or else the latencies.
+pub(crate) fn table(sources: &[Source]) -> Markup {
+    if all_drain(sources) { drain_table(sources) } else { latency_table(sources) }
 }
 
 fn heading(sources: &[Source]) -> &'static str {
@@ -44,11 +40,12 @@ fn heading(sources: &[Source]) -> &'static str {
 }
 
 /// The value of the source at `index`, above the range of its runs.
-fn value_cell(series: &MetricSeries, index: usize) -> TableCell {
+fn value_cell(series: &MetricSeries, index: usize, source: &Source) -> TableCell {
     number(series.values[index].map(|found| {
         html! {
             (series.shown(found.value))
             @if let Some((low, high)) = found.range { small { (series.shown(low)) " … " (series.shown(high)) } }
+            @if let Some(words) = shortfall(found.runs, reports(source).count()) { small.doubt { (words) } }
         }
     }))
 }
@@ -70,7 +67,7 @@ fn latency_table(sources: &[Source]) -> Markup {
             limit_cell(reports(source), sources.len()),
             number(rate(source).map(rate_text)),
         ];
-        cells.extend(columns.iter().map(|series| value_cell(series, index)));
+        cells.extend(columns.iter().map(|series| value_cell(series, index, source)));
         cells
     });
 
@@ -78,16 +75,45 @@ fn latency_table(sources: &[Source]) -> Markup {
     table::table(&[heading(sources), "bottleneck"], &figures, rows)
 }
 
-fn fault_table(sources: &[Source]) -> Markup {
-    let measured = |(heading, metric)| Some((heading, MetricSeries::named(sources, metric)?));
-    let (headings, columns): (Vec<_>, Vec<_>) = FAULT_COLUMNS.into_iter().filter_map(measured).unzip();
+/// Shows what failed in each variant with faults, and what that did to its clients. It is empty without any.
+pub(super) fn fault_table(sources: &[Source]) -> Markup {
+    let all_faults = || sources.iter().flat_map(reports).filter_map(|report| report.faults.as_ref());
+    if all_faults().next().is_none() {
+        return Markup::default();
+    }
 
-    let rows = short_names(sources).into_iter().enumerate().map(|(index, name)| {
-        let mut cells = vec![name_cell(index, name)];
-        cells.extend(columns.iter().map(|series| value_cell(series, index)));
-        cells
+    // A broker that is down from the start causes no pause, and nothing recovers.
+    let has_pause = all_faults().any(|faults| faults.timed().next().is_some());
+    let columns = FAULT_COLUMNS.into_iter().filter(|(_, metric)| has_pause || *metric == "degraded_p99");
+    let series = |(heading, metric)| (heading, (metric, MetricSeries::named(sources, metric)));
+    let (mut headings, columns): (Vec<_>, Vec<_>) = columns.map(series).unzip();
+    headings.extend(["lost", "duplicated"]);
+
+    let names = short_names(sources);
+    let rows = sources.iter().enumerate().filter_map(|(index, source)| {
+        let mut cells = vec![name_cell(index, names[index]), cell(clipped(&cause(reports(source))?))];
+        let mut faults = reports(source).filter_map(|report| report.faults.as_ref());
+        let is_unrecovered = faults.any(|faults| faults.unrecovered_s().is_some());
+        cells.extend(columns.iter().map(|(metric, series)| match series {
+            Some(series) if series.values[index].is_some() => value_cell(series, index, source),
+            _ => number((*metric == "recovery_time" && is_unrecovered).then_some("did not recover")),
+        }));
+        cells.push(total_cell(source, |report| report.check.found.lost));
+        cells.push(total_cell(source, |report| report.check.found.duplicate));
+        Some(cells)
     });
-    table::table(&[heading(sources)], &headings, rows)
+    table::table(&[heading(sources), "fault"], &headings, rows)
+}
+
+/// Adds up a count of the data check, because a median would hide a loss in one run.
+fn total_cell(source: &Source, count: fn(&RunReport) -> u64) -> TableCell {
+    let is_unchecked = reports(source).any(|report| report.check.verdict == CheckVerdict::NotChecked);
+
+    numeric(match reports(source).map(count).sum::<u64>() {
+        0 if is_unchecked => "not checked".to_owned(),
+        0 => "0".to_owned(),
+        total => format!("{} in total", units::grouped(total)),
+    })
 }
 
 /// The median produce rate, or the consume rate of a load that only reads.

@@ -53,6 +53,13 @@ pub(crate) fn page<'a>(
         @for (operation, curves) in &curves { (overlay_chart::section(sources, *operation, curves)) }
     };
 
+    let faults = variant_table::fault_table(sources);
+    let (leading_table, table) = if headline.is_of_fault && !faults.0.is_empty() {
+        (faults, Markup::default())
+    } else {
+        (Markup::default(), html! { (variant_table::table(sources)) (faults) })
+    };
+
     ComparisonPage {
         title: match short_names(sources)[..] {
             [a, b] => format!("{} and {}", elided(a, 32), elided(b, 32)),
@@ -61,7 +68,8 @@ pub(crate) fn page<'a>(
         load: common_load(&sources.iter().filter_map(load).collect::<Vec<_>>()),
         result: result(sources, metrics),
         chart: chart(sources, &headline),
-        table: variant_table::table(sources, &headline),
+        leading_table,
+        table,
         badge: None,
         caveats: Vec::new(),
         details: vec![
