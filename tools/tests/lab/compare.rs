@@ -291,7 +291,11 @@ fn a_warning_about_both_sides_names_the_side_that_it_quotes() {
     }
 
     let said = compared(root.path(), &[]);
-    assert!(said.out.contains("second reason (in B)"), "{}", said.out);
+    assert!(
+        said.out.lines().any(|line| line.contains("for example, in B: ") && line.ends_with("second reason")),
+        "{}",
+        said.out
+    );
 }
 
 #[test]

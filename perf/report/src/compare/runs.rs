@@ -60,15 +60,22 @@ impl RunSet {
 
 /// Returns one caveat for each kind of problem in the named sets. It counts the affected runs and quotes the last.
 pub fn caveats<'a>(sets: impl IntoIterator<Item = (&'a str, &'a RunSet)>) -> Vec<String> {
-    let mut found = BTreeMap::<_, (Vec<String>, String)>::new();
+    let mut found = BTreeMap::<_, Vec<_>>::new();
     for (name, set) in sets {
         for (problem, (count, evidence)) in set.problems() {
-            let (counts, last) = found.entry(problem).or_default();
-            counts.push(format!("{name} in {count} of {}", units::counted(set.runs.len() as u64, "run")));
-            *last = if counts.len() > 1 { format!("{evidence} (in {name})") } else { evidence };
+            let count = format!("{name} in {count} of {}", units::counted(set.runs.len() as u64, "run"));
+            found.entry(problem).or_default().push((name, count, evidence));
         }
     }
-    found.into_values().map(|(counts, last)| format!("{}: {last}", counts.join(", "))).collect()
+
+    let caveat = |affected: Vec<(&str, String, String)>| {
+        let (name, _, quoted) = affected.last()?;
+        let counts: Vec<&str> = affected.iter().map(|(_, count, _)| count.as_str()).collect();
+        let is_common = affected.iter().all(|(.., evidence)| evidence == quoted);
+        let source = if is_common { String::new() } else { format!("; for example, in {name}") };
+        Some(format!("{}{source}: {quoted}", counts.join(", ")))
+    };
+    found.into_values().filter_map(caveat).collect()
 }
 
 /// An error in reading a set of runs.
