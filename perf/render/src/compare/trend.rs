@@ -31,13 +31,16 @@ pub(crate) fn answer(series: &TrendSeries) -> String {
     let figures = match (point.value, point.baseline) {
         (None, _) => format!("{} was not measured in {name}", metric.label),
         (Some(_), None) => format!("{} is {} in {name}", metric.label, shown(metric, point.value)),
-        (Some(_), Some(baseline)) => format!(
-            "{} is {} in {name}, against a baseline of {} ({})",
-            metric.label,
-            shown(metric, point.value),
-            shown(metric, Some(baseline.median)),
-            change(&point),
-        ),
+        (Some(_), Some(baseline)) => {
+            let median = shown(metric, Some(baseline.median));
+            let reference = if point.status == TrendStatus::NoBaseline {
+                format!("{median}, the median of {} earlier runs", baseline.runs)
+            } else {
+                format!("a baseline of {median}")
+            };
+            let latest = shown(metric, point.value);
+            format!("{} is {latest} in {name}, against {reference} ({})", metric.label, change(&point))
+        }
     };
 
     match (series.status, metric.regressed_since()) {
@@ -110,11 +113,16 @@ fn word(status: TrendStatus) -> String {
 /// The cells of [`COLUMNS`] for one metric.
 pub(crate) fn row(metric: &TrendMetric) -> Vec<String> {
     let point = metric.latest();
+    let mut baseline = shown(metric, point.baseline.map(|baseline| baseline.median));
+    if let Some(Baseline { runs, .. }) = point.baseline.filter(|_| point.status == TrendStatus::NoBaseline) {
+        baseline += &format!(" ({runs} of {BASELINE_RUNS} runs)");
+    }
+
     vec![
         metric.label.clone(),
         word(point.status),
         shown(metric, point.value),
-        shown(metric, point.baseline.map(|baseline| baseline.median)),
+        baseline,
         change(&point),
         units::percent(metric.threshold),
     ]

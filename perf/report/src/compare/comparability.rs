@@ -149,7 +149,7 @@ pub(crate) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     key
 }
 
-/// Returns the sizes of the load generator and of the cluster by name, omitting those that the report lacks.
+/// Returns the faults and the sizes of the load generator and the cluster by name, omitting sizes that the report lacks.
 pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let (local, remote) = (report.cluster.as_ref(), report.remote.as_ref());
     let replicas = remote
@@ -167,6 +167,11 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     ];
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
+
+    let actions = report.faults.iter().flat_map(|faults| &faults.commands).filter_map(|step| step.action);
+    let faults = actions.map(|action| action.name().to_string()).reduce(|all, next| format!("{all}+{next}"));
+    fields.insert("faults".to_string(), faults.unwrap_or_else(|| "none".to_string()));
+
     // Only a Ringlog broker has an I/O backend, and that is io_uring unless the report names epoll.
     if report.broker.buffers != BufferMode::Unknown
         || report.brokers.iter().any(|broker| broker.machine.is_some())

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use text::quantity::Fraction;
 
-use super::metric;
+use super::metric::{self, CAPACITY, CAPACITY_PATH};
 use crate::latency::percentile::Percentile;
 
 /// The default for throughput, medians and every other metric that is not a tail.
@@ -31,6 +31,7 @@ impl FromStr for Threshold {
         // A metric's path may contain `=` too.
         let (name, loss) = text.rsplit_once('=').map_or((None, text), |(name, loss)| (Some(name), loss));
         let path = match name {
+            Some(CAPACITY) => Some(CAPACITY_PATH.to_owned()),
             Some(name) => Some(metric::resolve(name).map_err(|error| error.to_string())?.1.path),
             None => None,
         };

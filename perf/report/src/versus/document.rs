@@ -428,6 +428,12 @@ impl RowDocument {
         runs.get(runs.len().checked_sub(1)? / 2).copied()
     }
 
+    /// Returns the directories of a side's runs that have a report.
+    pub fn reported_folders(&self, side: Side) -> Vec<&str> {
+        let reported = self.slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED);
+        reported.map(|slot| slot.folder.as_str()).collect()
+    }
+
     /// Returns a name for each side, with Ringlog's first. They differ even if both sides are Ringlog.
     pub fn side_names(&self) -> [&str; 2] {
         let theirs = self.theirs.as_ref().filter(|side| side.broker != self.ours.broker);

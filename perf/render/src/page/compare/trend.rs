@@ -65,6 +65,7 @@ fn header(document: &TrendDocument) -> Markup {
 
     let body = html! {
         (status)
+        @if document.status != series.status { p { "The newest result could not be read; see the warnings below." } }
         @if let Some(advice) = advice(series) { p { (shortened(&advice, DESCRIPTION_MAX)) } }
         (trend_chart::chart(&series.runs, &series.metrics[0]))
         p.sub {
@@ -161,7 +162,7 @@ fn run_row(series_index: usize, series: &TrendSeries, index: usize, here: &Path)
 fn method() -> Markup {
     let entries = [
         ("Series", format!("Runs share a series if their workload, load, durability, machine and target match, or with --force \
-            their workload alone. Each side of a comparison is its own series, with the median of its runs. Charts show the \
+            their workload alone. Each side of a comparison or of a versus row is its own series, with the median of its runs. Charts show the \
             last {RUNS_DRAWN_MAX} runs.")),
         ("Baseline", format!("Up to {BASELINE_RUNS_MAX} earlier runs, without regressions. It moves to a lasting improvement, \
             and to a run that --accept names.")),

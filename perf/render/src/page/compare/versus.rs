@@ -147,8 +147,7 @@ fn read_variants<'a>(
 ) -> (Vec<VersusVariant<'a>>, Vec<Source>) {
     let (mut found, mut sources) = (Vec::<VersusVariant<'a>>::new(), Vec::new());
     for (row, (side, setup)) in rows.iter().flat_map(|row| sides(row).map(move |side| (row, side))) {
-        let reported = row.slots.iter().filter(|slot| slot.side == side && slot.verdict != "failed");
-        let folders: Vec<&str> = reported.map(|slot| slot.folder.as_str()).collect();
+        let folders = row.reported_folders(side);
         let value = row.varied.as_ref().map_or("default", |varied| varied.1.as_str());
         if found.iter().any(|known| known.value == value && folders.contains(&known.first_folder)) {
             continue;

@@ -40,6 +40,11 @@ pub const HISTOGRAMS: [&str; 10] = [
     "consumer_groups.lag_records",
 ];
 
+/// The metric of a search or curve in a trend: its highest sustainable rate.
+pub const CAPACITY: &str = "capacity";
+/// The path of [`CAPACITY`] in `curve.json`.
+pub(super) const CAPACITY_PATH: &str = "sustainable.records_per_s";
+
 /// The Jaro-Winkler similarity from which a name is suggested for a misspelt one.
 const SIMILARITY_MIN: f64 = 0.8;
 

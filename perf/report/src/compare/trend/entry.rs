@@ -8,15 +8,13 @@ use crate::RunReport;
 use crate::assess::facts::deciding;
 use crate::assess::judgement::RunProblem;
 use crate::compare::comparability;
-use crate::compare::metric::{self, LatencyMetric, MetricSpec};
+pub use crate::compare::metric::CAPACITY;
+use crate::compare::metric::{self, CAPACITY_PATH, LatencyMetric, MetricSpec};
 use crate::compare::source::caveat;
 use crate::compare::stats::{self, BetterDirection};
 use crate::curve::{CurveDocument, RateStatus, bracket};
 use crate::judge::{Figure, LimitVerdict, Reason};
 use crate::run::data::LatencySet;
-
-/// The metric of a search or curve: its highest sustainable rate.
-pub const CAPACITY: &str = "capacity";
 
 /// Finds a metric of a trend, which is [`CAPACITY`] or any metric of a run.
 pub(super) fn lookup(name: &str) -> Option<(String, MetricSpec)> {
@@ -28,7 +26,7 @@ pub(super) fn lookup(name: &str) -> Option<(String, MetricSpec)> {
         label: CAPACITY.to_string(),
         unit: "records/s".to_string(),
         better: BetterDirection::Higher,
-        path: "sustainable.records_per_s".to_string(),
+        path: CAPACITY_PATH.to_string(),
         over: None,
         scale: 1.0,
     };

@@ -12,7 +12,8 @@ use crate::compare::metric::LatencyMetric;
 use crate::compare::{runs, saved_sweep};
 use crate::run::data::SCHEMA_VERSION;
 use crate::run::{self, is_run};
-use crate::{RunReport, curve, folder, upgrade};
+use crate::versus::document::Side;
+use crate::{RunReport, curve, folder, saved, upgrade};
 
 /// The maximum search depth, which is enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic
 /// link cycles.
@@ -22,7 +23,7 @@ const ENTRIES_MAX: usize = 20_000;
 const REPORT_BYTES_MAX: u64 = 64 << 20;
 
 /// The main document of each kind of result.
-const DOCUMENTS: [&str; 4] = ["report.json", "curve.json", "comparison.json", "sweep.json"];
+const DOCUMENTS: [&str; 5] = ["report.json", "curve.json", "comparison.json", "sweep.json", "versus.json"];
 
 /// The results in a directory.
 #[derive(Debug, Default)]
@@ -79,13 +80,17 @@ impl Reader<'_> {
         }
 
         if is_run(dir) {
-            return self.add_runs(dir, None);
+            return self.add_runs(dir, None, &[dir.to_path_buf()]);
         }
         if dir.join("curve.json").is_file() {
             return self.add_curve(dir);
         }
+        if dir.join("versus.json").is_file() {
+            return self.add_versus(dir);
+        }
         if let Some(sides) = sides(dir) {
-            return sides.into_iter().try_for_each(|(name, dir)| self.add_runs(&dir, Some(name)));
+            let add = |(name, dir): (String, PathBuf)| self.add_runs(&dir, Some(name), &runs::folders(&dir)?);
+            return sides.into_iter().try_for_each(add);
         }
 
         let entries =
@@ -105,10 +110,34 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn add_runs(&mut self, dir: &Path, side: Option<String>) -> anyhow::Result<()> {
-        let runs =
-            runs::folders(dir)?.iter().map(|dir| self.read_run(dir)).collect::<anyhow::Result<Vec<_>>>()?;
+    /// Adds the runs in `folders` as the one result of `dir`.
+    fn add_runs(&mut self, dir: &Path, side: Option<String>, folders: &[PathBuf]) -> anyhow::Result<()> {
+        let runs = folders.iter().map(|dir| self.read_run(dir)).collect::<anyhow::Result<Vec<_>>>()?;
         self.history.entries.extend(HistoryEntry::of_runs(dir.to_path_buf(), side, &runs, self.metrics));
+        Ok(())
+    }
+
+    /// Adds each side of each row, without the unpinned runs. Runs that several rows share count for the first.
+    fn add_versus(&mut self, dir: &Path) -> anyhow::Result<()> {
+        let versus = saved::read_versus(dir)?;
+        let mut added = BTreeSet::new();
+        let mut failed = Vec::new();
+
+        for row in &versus.rows {
+            for side in [Side::Ours, Side::Theirs] {
+                let name = format!("{} in {}", side.word(), row.name);
+                let folders = row.reported_folders(side);
+                if folders.is_empty() && row.slots.iter().any(|slot| slot.side == side) {
+                    failed.push(name);
+                } else if folders.first().is_some_and(|first| added.insert(*first)) {
+                    let folders: Vec<PathBuf> = folders.iter().map(|folder| dir.join(folder)).collect();
+                    self.add_runs(dir, Some(name), &folders)?;
+                }
+            }
+        }
+
+        // Otherwise the previous result of such a side would count as its latest.
+        ensure!(failed.is_empty(), "{} has no report for {}", dir.display(), failed.join(", "));
         Ok(())
     }
 

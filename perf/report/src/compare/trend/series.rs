@@ -221,11 +221,14 @@ impl TrendSeries {
 }
 
 /// Returns the chosen metrics that these entries can have. The defaults are those of most entries, so that one odd run
-/// does not change them.
+/// does not change them. They also keep a series that fails whatever its metrics show from being left out.
 fn metric_names(entries: &[&HistoryEntry], options: &TrendOptions) -> Vec<String> {
-    if !options.metrics.is_empty() {
-        let applies = |name: &&String| (*name == CAPACITY) == entries[0].is_capacity();
-        return options.metrics.iter().filter(applies).cloned().collect();
+    let applies = |name: &&String| (*name == CAPACITY) == entries[0].is_capacity();
+    let chosen: Vec<String> = options.metrics.iter().filter(applies).cloned().collect();
+    let has_failed = entries.last().is_some_and(|latest| latest.failure.is_some());
+    let uses_defaults = options.metrics.is_empty() || (chosen.is_empty() && has_failed);
+    if !uses_defaults {
+        return chosen;
     }
 
     let mut counts = BTreeMap::<&[String], usize>::new();
