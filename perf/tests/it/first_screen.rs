@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use hdrhistogram::Histogram;
 use load::random::Random;
 use render::compare::writer::TextFormat;
 use render::compare::{overlay, paired};
@@ -27,6 +28,13 @@ enum Oddity {
     MissedRate,
 }
 
+/// Keeps two significant digits. Each point of a chart scans all buckets, which is slow in a debug build.
+fn coarsen(histogram: &mut Histogram<u64>) {
+    let mut coarse = Histogram::new(2).unwrap();
+    coarse.add(&*histogram).unwrap();
+    *histogram = coarse;
+}
+
 /// Returns a run whose lowest latency is about `idle_us`.
 fn run(random: &mut Random, idle_us: f64, is_closed_loop: bool, oddity: Oddity) -> Run {
     let stall = if oddity == Oddity::Stall { 300.0 } else { 1.0 };
@@ -35,6 +43,7 @@ fn run(random: &mut Random, idle_us: f64, is_closed_loop: bool, oddity: Oddity) 
     let rate = if is_closed_loop { RATE * (1.0 + 0.05 * random.unit()) } else { RATE };
 
     let mut run = SampleSystem { produce_max, consume_max: 1e6, idle_us }.run(rate);
+    [&mut run.latency.produce_response, &mut run.latency.end_to_end].into_iter().flatten().for_each(coarsen);
     run.document.failover = None;
     run.document.faults = None;
     run.document.transactions = None;
@@ -137,11 +146,10 @@ fn a_comparison_shows_the_figures_of_its_verdict_despite_one_odd_run() {
         let text = paired::terminal(&document, Screen { width: None, colours: false });
 
         let headline = document.headline().unwrap();
-        let figures = format!("{} → {}", headline.shown(headline.a), headline.shown(headline.b));
-        assert!(
-            sentence(&page).contains(&figures) && text.lines().next().unwrap().contains(&figures),
-            "{text}"
-        );
+        let verdict = text.lines().next().unwrap().split_once(": ").unwrap().1;
+        let figures = [headline.shown(headline.a), headline.shown(headline.b), headline.change_words()];
+        assert!(sentence(&page).contains(verdict), "{text}");
+        assert!(figures.iter().all(|figure| verdict.contains(figure)), "{text}");
         assert_eq!(document.metrics[0].metric, if is_closed_loop { "throughput" } else { "produce_p99" });
         assert!(text.lines().count() - document.warnings.len() <= 10, "{text}");
 
@@ -164,6 +172,39 @@ fn a_comparison_shows_the_figures_of_its_verdict_despite_one_odd_run() {
             assert!(between(&page, "<figcaption>", "</figcaption>").contains("median of the runs"));
         }
     }
+}
+
+#[test]
+fn a_paired_change_that_opposes_the_medians_is_explained() {
+    let mut sets = sides(&mut Random::new(1), 2, false, Oddity::None);
+    // B is 4 % slower in four of five pairs, but has the lower median.
+    let medians_us =
+        [[1_000.0, 1_200.0, 1_370.0, 1_500.0, 1_600.0], [1_040.0, 1_248.0, 1_320.0, 1_560.0, 1_664.0]];
+    for (set, medians_us) in sets.iter_mut().zip(medians_us) {
+        for (run, us) in set.runs.iter_mut().zip(medians_us) {
+            run.document.produce.response_us.as_mut().unwrap().p50 = Some(us);
+        }
+    }
+    let options = CompareOptions { deliberate: true, metrics: vec!["p50".to_string()], ..Default::default() };
+    let document = compare::compare_sets(&sets[0], &sets[1], options).unwrap();
+
+    for text in [
+        page::comparison(&document, &sets[0], &sets[1], Path::new("")),
+        paired::terminal(&document, Screen { width: None, colours: false }),
+        paired::markdown(&document),
+    ] {
+        assert!(text.contains("produce p50 +4.0 % in the median pair") && !text.contains("ms → 1.32 ms"));
+        assert!(text.contains("the medians differ by −3.6 %, but the pairs by +4.0 %"));
+    }
+}
+
+#[test]
+fn each_named_group_has_a_row_above_the_first_chart() {
+    let run = run(&mut Random::new(1), 500.0, false, Oddity::None);
+    let page = page::page(&report::sample::distributed::with_named_rows(run));
+    let top = between(&page, "<p class=\"result\">", "<svg viewBox");
+
+    assert!(top.contains("payments") && top.contains("analytics"));
 }
 
 #[test]

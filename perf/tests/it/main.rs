@@ -2,6 +2,8 @@
 
 mod capacity;
 mod distributed_report;
+mod fault_screens;
 mod first_screen;
 mod report;
 mod schema;
+mod trend;
