@@ -96,4 +96,7 @@ def warm_up_row(preset: Preset) -> Row:
 def failover_flags(preset: Preset) -> list[str]:
     """The flags of `ringlog bench versus`. Each system keeps its default durability and timeouts."""
     load = ["--workload=durable-16p", "--row=durable-16p-default", "--rate=1000", "--fault=kill@3s", "--duration=20s", "--warmup=3s"]
-    return [*load, f"--pairs={preset.pairs}", f"--broker-warmup={preset.failover_warmup}s", "--broker-cores=0,1", "--load-free"]
+    runs = [f"--pairs={preset.pairs}", f"--broker-warmup={preset.failover_warmup}s", "--broker-cores=0,1", "--load-free"]
+
+    # Only among equal leaders does the kill spare the controller, whose failure takes longer.
+    return [*load, *runs, "--", "--partitions=15"]
