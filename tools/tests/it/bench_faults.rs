@@ -75,6 +75,7 @@ fn a_bad_schedule_is_refused_before_anything_starts() {
         ("compare linger=1ms --metric pause", "--metric pause: the figure needs --fault"),
         ("search --nodes 3 --fault down --slo pause<1s", "needs a fault during the measurement"),
         ("--nodes 3 --fault rolling-restart@2s --duration 5s", "cannot finish"),
+        ("--nodes 3 --fault rolling-restart@3s,kill@5s --duration 12s", "cannot finish before kill@5s"),
         ("--nodes 3 --fault crash@1s", "unknown fault"),
         ("search --nodes 3 --fault restart@1s", "no earlier fault"),
         ("curve --rates 10 --nodes 3 --fault kill@9s --duration 5s", "kill@9s must leave 1s"),

@@ -112,7 +112,7 @@ impl FaultSchedule {
                 steps.push(Step { at, kind: StepKind::Repair { action, nth } });
             } else if action == FaultAction::RollingRestart {
                 // Fixed times give every system the same fault, however fast it restarts.
-                let end = faults.get(index + 1).and_then(|next| next.at).unwrap_or(duration);
+                let end = self.rolling_restart_end(index, duration);
                 let gap = RECOVERY_TIME.min(end.saturating_sub(at) / self.brokers.max(1) as u32);
                 let step =
                     |turn| Step { at: at + gap * turn as u32, kind: StepKind::RollingRestart { turn } };
@@ -127,6 +127,11 @@ impl FaultSchedule {
         }
         steps.sort_by_key(|step| step.at);
         steps
+    }
+
+    /// Returns when the rolling restart at `index` of the list must be over: at the next fault, or else at the end.
+    fn rolling_restart_end(&self, index: usize, duration: Duration) -> Duration {
+        self.list.0.get(index + 1).and_then(|next| next.at).unwrap_or(duration)
     }
 
     /// Refuses steps that could not run or be measured. `settings` are those of the brokers, which are `None` unless
@@ -178,23 +183,33 @@ impl FaultSchedule {
         Ok(())
     }
 
-    /// Refuses a rolling restart that could not finish in a measurement of `duration`, even with a light load.
+    /// Refuses a rolling restart that could not finish before the next fault or within `duration`, even with a light load.
     pub(crate) fn check_rolling_restarts(&self, duration: Duration, is_jvm: bool) -> Result<(), UsageError> {
         let turn = if is_jvm { JVM_TURN_MIN } else { TURN_MIN };
         let length = turn * self.brokers as u32;
 
-        for fault in self.list.0.iter().filter(|fault| fault.action == FaultAction::RollingRestart) {
+        for (index, fault) in self.list.0.iter().enumerate() {
             // A fault without a time is halfway through.
             let needed = fault.at.unwrap_or(length).saturating_add(length);
-            if duration < needed {
-                return Err(UsageError::new(format!(
-                    "--fault {fault} cannot finish in the measurement of {}, because each broker needs at least {}; \
-                     use a --duration of {} or more, or omit it",
-                    DurationArg(duration),
-                    DurationArg(turn),
-                    DurationArg(needed),
-                )));
+            if fault.action != FaultAction::RollingRestart
+                || needed <= self.rolling_restart_end(index, duration)
+            {
+                continue;
             }
+
+            let turn = DurationArg(turn);
+            let needed = DurationArg(needed);
+            return Err(UsageError::new(match self.list.0.get(index + 1) {
+                Some(next) => format!(
+                    "--fault {fault} cannot finish before {next}, because each broker needs at least {turn}; move \
+                     that fault to {needed} or later"
+                ),
+                None => format!(
+                    "--fault {fault} cannot finish in the measurement of {}, because each broker needs at least \
+                     {turn}; use a --duration of {needed} or more, or omit it",
+                    DurationArg(duration),
+                ),
+            }));
         }
         Ok(())
     }
