@@ -1,7 +1,7 @@
 //! The value of `--label`.
 
 /// Parses a label such as `commit=a1b2c3d`.
-pub(super) fn parse(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         // An unset shell variable would otherwise leave the run without a name.
         Some((name, value)) if !name.trim().is_empty() && !value.trim().is_empty() => {

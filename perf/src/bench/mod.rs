@@ -61,7 +61,7 @@ pub(crate) mod faults;
 pub mod floors;
 mod in_flight;
 mod input_notes;
-mod label;
+pub(crate) mod label;
 mod launcher;
 mod live_metrics;
 pub mod load_options;

@@ -13,7 +13,7 @@ use text::quantity::{DurationArg, SettingArg};
 use text::shell::quoted;
 
 use super::client_settings::TypedClientSettings;
-use crate::bench::{FaultList, Variation, load_options};
+use crate::bench::{FaultList, Variation, label, load_options};
 use crate::threshold::ThresholdArgs;
 
 const LOCAL: &str = "Brokers on this machine";
@@ -68,6 +68,9 @@ pub struct VersusArgs {
     /// Output directory [default: ringlog-runs/versus-NAME-DATE-ID, or under perf/runs in a checkout]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// Store a label in each run's report; commit=ID names the runs in `ringlog report trend`; may be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label::parse)]
+    pub labels: Vec<(String, String)>,
     /// Run exactly N pairs per scenario; a verdict needs at least 5 [default: 6, and up to 10 while the main metric is
     /// undecided]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]

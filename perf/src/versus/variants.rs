@@ -160,6 +160,7 @@ fn variant(plan: &ComparisonPlan, hosts: &BrokerHosts, first: &ScheduledRun<'_>)
             ..LoadOptions::default()
         },
         data: args.data.clone(),
+        labels: args.labels.clone(),
         ssh: args.ssh.clone(),
         worker_binary: hosts.deployment.as_ref().and_then(|deployment| deployment.worker_binary()),
         load_core: args.generator_core().filter(|_| spins),

@@ -79,7 +79,7 @@ fn runs_of_identical_brokers_are_interleaved_and_a_finished_suite_row_is_kept() 
     let place = crate::harness::directory();
     let dir = place.path();
     lab(dir);
-    versus(dir, &["--quick"]);
+    versus(dir, &["--quick", "--label", "commit=a1b2c3d"]);
     let first = document(dir);
     let row = &first["rows"][0];
     let order: Vec<&str> = row["slots"]
@@ -99,6 +99,7 @@ fn runs_of_identical_brokers_are_interleaved_and_a_finished_suite_row_is_kept() 
         let report = fs::read_to_string(folder.join("report.json")).expect("a report");
         let report: serde_json::Value = serde_json::from_str(&report).expect("json");
         assert!(report["broker"]["cpu_seconds"].is_f64(), "its broker's process was watched");
+        assert_eq!(report["labels"]["commit"], "a1b2c3d");
         let command = report["command_line"].as_str().expect("a command");
         assert!(
             command.contains("--brokers 127.0.0.1:") && !command.contains("--broker-warmup"),
