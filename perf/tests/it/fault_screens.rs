@@ -10,7 +10,8 @@ use report::Run;
 use report::compare::runs::RunSet;
 use report::compare::source::Source;
 use report::compare::{self, CompareOptions};
-use report::curve::{self, CurveDocument};
+use report::curve::{self, CurveDocument, LimitingFactor};
+use report::run::cause::InvalidCause;
 use report::sample::sweep::SampleSystem;
 use report::traffic::faults::FaultAction::{Down, Kill, Restart, RollingRestart};
 use report::traffic::faults::{AffectedBroker, FaultAction, FaultCommand};
@@ -141,6 +142,20 @@ fn a_search_states_the_fault_at_its_highest_rate() {
 
     assert_states_the_fault(unfolded(&page));
     assert!(page.contains(">longest pause</th>"), "the table of rates has the pause");
+}
+
+#[test]
+fn a_run_that_was_too_short_after_its_fault_is_not_blamed_for_its_rate() {
+    let mut run = SampleSystem { produce_max: 2e3, consume_max: 2e3, idle_us: 500.0 }.run(4e3);
+    assert_eq!(curve::assess(&run, "01", 4e3, false).stopped_by, Some(LimitingFactor::Rate));
+
+    run.document.validity.causes = run.document.invalid_causes();
+    run.document.validity.add(InvalidCause::TooShortAfterFault, "the run was too short");
+    let point = curve::assess(&run, "01", 4e3, false);
+    assert_eq!(point.stopped_by, Some(LimitingFactor::Incomplete));
+
+    let reason = point.reason.unwrap();
+    assert!(reason.starts_with("the run was too short") && reason.contains("of the rate"), "{reason}");
 }
 
 #[test]

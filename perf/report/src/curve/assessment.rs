@@ -6,11 +6,12 @@ use text::units;
 use super::consumers::ConsumerProgress;
 use super::document::limited_percentiles;
 use super::point::{CurvePoint, LimitingFactor};
-use crate::Run;
 use crate::assess::judgement::RunProblem;
 use crate::judge::{Figure, Limit, LimitVerdict, Measurement, Noise, Reason, RunFacts};
+use crate::run::cause::InvalidCause;
 use crate::run::data::{RATE_TOLERANCE, SloResult};
 use crate::traffic::fault_outcome::FaultOutcome;
+use crate::{Run, RunReport};
 
 /// Why a rate does not pass, with the measured values as text.
 type Objection = (LimitingFactor, String);
@@ -22,7 +23,6 @@ pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint 
     let consumers = ConsumerProgress::of(report);
     let (stopped_by, reason) = objection(run, consumers, refused).unzip();
     let (cpu_seconds, gb) = (report.broker_cpu_seconds(), report.throughput.bytes as f64 / 1e9);
-    let has_timed_faults = report.faults.as_ref().is_some_and(|faults| faults.timed().next().is_some());
     let mut point = CurvePoint {
         records_per_s: planned,
         achieved_records_per_s: report.throughput.records_per_s,
@@ -41,7 +41,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, refused: bool) -> CurvePoint 
         throttling: report.quota_limit(),
         monitoring_notes: report.monitoring_notes.clone(),
         host_warnings: report.broker.host_warnings.clone(),
-        faults: FaultOutcome::of(&[report]).filter(|_| has_timed_faults),
+        faults: FaultOutcome::of(&[report]).filter(|_| report.has_timed_faults()),
         slo: report.slo.clone(),
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),
@@ -77,8 +77,16 @@ fn objection(run: &Run, consumers: Option<ConsumerProgress>, refused: bool) -> O
 
     // A disturbance or an exceeded rate can only make results worse, so a rate that passes despite them is sustainable.
     certain
+        .or_else(|| too_short_for_rate(&run.document, judgement.evidence(RunProblem::MissedRate)?))
         .or_else(|| slow.map(|slow| attributed(run, consumers, slow)))
         .or_else(|| found(RunProblem::Invalid, Incomplete))
+}
+
+/// A run that ends before the cluster has recovered may miss its rate only because it had no time to clear its backlog.
+fn too_short_for_rate(report: &RunReport, missed_rate: &str) -> Option<Objection> {
+    let causes = report.invalid_causes();
+    let index = causes.iter().position(|cause| *cause == InvalidCause::TooShortAfterFault)?;
+    Some((LimitingFactor::Incomplete, format!("{} ({missed_rate})", report.validity.reasons[index])))
 }
 
 /// Attributes an objection to the load generator or to steal time, if the bounds that they leave can explain it.

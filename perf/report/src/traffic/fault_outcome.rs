@@ -90,7 +90,7 @@ impl FaultOutcome {
 
 /// A broker that is down from the start interrupts nothing. Older reports have the pause only in `failover`.
 fn pause_ms(report: &RunReport) -> Option<f64> {
-    let faults = report.faults.as_ref().filter(|faults| faults.timed().next().is_some())?;
+    let faults = report.faults.as_ref().filter(|_| report.has_timed_faults())?;
     faults.pause_ms.or(report.failover.as_ref().map(|failover| failover.pause_ms))
 }
 
