@@ -168,9 +168,7 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
 
-    let actions = report.faults.iter().flat_map(|faults| &faults.commands).filter_map(|step| step.action);
-    let faults = actions.map(|action| action.name().to_string()).reduce(|all, next| format!("{all}+{next}"));
-    fields.insert("faults".to_string(), faults.unwrap_or_else(|| "none".to_string()));
+    fields.insert("faults".to_string(), fault_schedule(report));
 
     // Only a Ringlog broker has an I/O backend, and that is io_uring unless the report names epoll.
     if report.broker.buffers != BufferMode::Unknown
@@ -185,6 +183,17 @@ pub(crate) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let hardware = distinct(machines.map(|machine| machine.hardware_id.clone()));
     fields.extend((!hardware.is_empty()).then(|| ("broker hardware".to_string(), hardware.join("+"))));
     fields
+}
+
+/// Returns the value of `--fault`, or only the kinds of fault if the report lacks that setting.
+fn fault_schedule(report: &RunReport) -> String {
+    if let Some(schedule) = report.setting("load.fault") {
+        return schedule.to_string();
+    }
+
+    let steps = report.faults.iter().flat_map(|faults| &faults.commands);
+    let kinds: Vec<&str> = steps.filter_map(|step| Some(step.action?.name())).collect();
+    if kinds.is_empty() { "none".to_string() } else { kinds.join(",") }
 }
 
 /// The distinct values as a list, if there are several.
