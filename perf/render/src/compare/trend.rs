@@ -15,6 +15,7 @@ pub(crate) fn describe(series: &TrendSeries) -> String {
     parts.extend(series.variant.iter().map(|(name, value)| format!("{name}: {value}")));
     parts.push(units::counted(series.runs.len() as u64, "run"));
     parts.extend(series.superseded.then(|| "superseded".to_string()));
+    parts.extend(series.informational.then(|| "not in the verdict".to_string()));
     parts.join(" · ")
 }
 
@@ -55,6 +56,10 @@ pub(crate) fn answer(series: &TrendSeries) -> String {
 
 /// Says what the user can do about the verdict, if anything.
 pub(crate) fn advice(series: &TrendSeries) -> Option<String> {
+    if series.informational {
+        return None;
+    }
+
     let metric = &series.metrics[0];
     if let Some(since) = metric.regressed_since().filter(|_| series.failure.is_none()) {
         let name = series.name_to_accept(since);

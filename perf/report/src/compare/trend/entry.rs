@@ -45,6 +45,8 @@ pub struct HistoryEntry {
     pub(super) report: RunReport,
     /// What separates this kind of result from others even with `--force`, such as the side of a comparison.
     pub(super) role: Option<(String, String)>,
+    /// Whether this is the side of a `versus` that Ringlog was compared with.
+    pub(super) is_other_system: bool,
     /// The properties that comparable results share.
     pub(super) setup: BTreeMap<String, String>,
     /// The metrics that decide by default.
@@ -80,6 +82,7 @@ impl HistoryEntry {
             started_unix_ms: first.started_unix_ms,
             report: without_time_series(first.clone()),
             role: side.map(|side| ("side".to_string(), side)),
+            is_other_system: false,
             setup: comparability::series_key(first),
             deciding,
             readings: combined.collect(),
@@ -123,6 +126,7 @@ impl HistoryEntry {
             started_unix_ms: curve.started_unix_ms,
             report: without_time_series(trial),
             role: Some(("limit".to_string(), limits)),
+            is_other_system: false,
             setup,
             deciding: vec![CAPACITY.to_string()],
             readings: BTreeMap::from([(CAPACITY.to_string(), reading)]),

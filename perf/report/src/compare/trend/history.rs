@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 
 use super::entry::{HistoryEntry, SavedRun, without_time_series};
 use crate::compare::metric::LatencyMetric;
+use crate::compare::overlay::source_id;
 use crate::compare::{runs, saved_sweep};
 use crate::run::data::SCHEMA_VERSION;
 use crate::run::{self, is_run};
@@ -88,7 +89,7 @@ impl Reader<'_> {
         if dir.join("versus.json").is_file() {
             return self.add_versus(dir);
         }
-        if let Some(sides) = sides(dir) {
+        if let Some(sides) = sides(dir).or_else(|| unfinished_sides(dir)) {
             let add = |(name, dir): (String, PathBuf)| self.add_runs(&dir, Some(name), &runs::folders(&dir)?);
             return sides.into_iter().try_for_each(add);
         }
@@ -102,9 +103,7 @@ impl Reader<'_> {
 
         for child in children {
             if let Err(error) = self.visit(&child, depth + 1) {
-                self.history.unreadable_unix_ms =
-                    self.history.unreadable_unix_ms.max(written_unix_ms(&child));
-                self.history.warnings.push(format!("{error:#} (skipped)"));
+                self.note_unreadable(&child, format!("{error:#} (skipped)"));
             }
         }
         Ok(())
@@ -112,33 +111,55 @@ impl Reader<'_> {
 
     /// Adds the runs in `folders` as the one result of `dir`.
     fn add_runs(&mut self, dir: &Path, side: Option<String>, folders: &[PathBuf]) -> anyhow::Result<()> {
-        let runs = folders.iter().map(|dir| self.read_run(dir)).collect::<anyhow::Result<Vec<_>>>()?;
-        self.history.entries.extend(HistoryEntry::of_runs(dir.to_path_buf(), side, &runs, self.metrics));
+        let entry = self.read_entry(dir, side, folders)?;
+        self.history.entries.extend(entry);
         Ok(())
     }
 
-    /// Adds each side of each row, without the unpinned runs. Runs that several rows share count for the first.
+    fn read_entry(
+        &mut self,
+        dir: &Path,
+        side: Option<String>,
+        folders: &[PathBuf],
+    ) -> anyhow::Result<Option<HistoryEntry>> {
+        let runs = folders.iter().map(|dir| self.read_run(dir)).collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(HistoryEntry::of_runs(dir.to_path_buf(), side, &runs, self.metrics))
+    }
+
+    /// Adds each side of each row, without the unpinned runs. Runs that several rows share count for the first row that
+    /// has them as Ringlog's side, or else for the first row.
     fn add_versus(&mut self, dir: &Path) -> anyhow::Result<()> {
         let versus = saved::read_versus(dir)?;
         let mut added = BTreeSet::new();
         let mut failed = Vec::new();
 
-        for row in &versus.rows {
-            for side in [Side::Ours, Side::Theirs] {
+        for side in [Side::Ours, Side::Theirs] {
+            for row in &versus.rows {
                 let name = format!("{} in {}", side.word(), row.name);
                 let folders = row.reported_folders(side);
                 if folders.is_empty() && row.slots.iter().any(|slot| slot.side == side) {
                     failed.push(name);
                 } else if folders.first().is_some_and(|first| added.insert(*first)) {
                     let folders: Vec<PathBuf> = folders.iter().map(|folder| dir.join(folder)).collect();
-                    self.add_runs(dir, Some(name), &folders)?;
+                    if let Some(mut entry) = self.read_entry(dir, Some(name), &folders)? {
+                        entry.is_other_system = side == Side::Theirs;
+                        self.history.entries.push(entry);
+                    }
                 }
             }
         }
 
         // Otherwise the previous result of such a side would count as its latest.
-        ensure!(failed.is_empty(), "{} has no report for {}", dir.display(), failed.join(", "));
+        if !failed.is_empty() {
+            self.note_unreadable(dir, format!("{} has no report for {}", dir.display(), failed.join(", ")));
+        }
         Ok(())
+    }
+
+    /// Records that all or part of the result in `dir` is missing from the history.
+    fn note_unreadable(&mut self, dir: &Path, warning: String) {
+        self.history.unreadable_unix_ms = self.history.unreadable_unix_ms.max(written_unix_ms(dir));
+        self.history.warnings.push(warning);
     }
 
     fn add_curve(&mut self, dir: &Path) -> anyhow::Result<()> {
@@ -176,6 +197,36 @@ fn sides(dir: &Path) -> Option<Vec<(String, PathBuf)>> {
     let side = |name: &str| (name.to_uppercase(), dir.join(name));
     let is_comparison = dir.join("comparison.json").is_file() && dir.join("a").is_dir();
     is_comparison.then(|| vec![side("a"), side("b")])
+}
+
+/// If `dir` is a `bench compare` that ended before it wrote its document, returns the sides that have runs.
+///
+/// A user can also name directories `a` and `b`. Only a comparison numbers its runs across the sides, and appends each
+/// number to the run's ID.
+fn unfinished_sides(dir: &Path) -> Option<Vec<(String, PathBuf)>> {
+    if !dir.join("b").is_dir() {
+        return None;
+    }
+
+    let mut sides = Vec::new();
+    let mut numbers = BTreeSet::new();
+    for name in (0..).map(source_id) {
+        let side = dir.join(name.to_lowercase());
+        if !side.is_dir() {
+            break;
+        }
+        let Ok(folders) = runs::folders(&side) else { continue };
+
+        for folder in &folders {
+            let number: u32 = folder.file_name()?.to_str()?.parse().ok()?;
+            let report = read_whole_report(&folder::current(folder, "report.json")).ok()?;
+            if !report.run_id.ends_with(&format!("-{number:02}")) || !numbers.insert(number) {
+                return None;
+            }
+        }
+        sides.push((name, side));
+    }
+    (!sides.is_empty()).then_some(sides)
 }
 
 /// Returns when the result in `dir` was written, if there is one.

@@ -39,9 +39,9 @@ pub struct TrendDocument {
     pub schema_version: u32,
     /// Always `trend`.
     pub kind: &'static str,
-    /// The most serious state of any series.
+    /// The most serious state of any series that is not informational.
     pub status: TrendStatus,
-    /// The series, with failing ones first and then the most recently run.
+    /// The series, with failing ones first and then the most recently run. Informational ones come last.
     pub series: Vec<TrendSeries>,
     /// Results that could not be read, and values of `--accept` that name no run.
     pub warnings: Vec<String>,
@@ -60,6 +60,8 @@ pub struct TrendSeries {
     pub status: TrendStatus,
     /// Whether the series is without a verdict and no longer runs, so that it does not count.
     pub superseded: bool,
+    /// Whether the series is the other system of a `versus`, which counts only if its data check failed.
+    pub informational: bool,
     /// The evidence, if a data check or an SLO of the latest run determines the state.
     pub failure: Option<String>,
     /// The runs. There is at least one.
@@ -197,12 +199,15 @@ impl TrendSeries {
 
         let status = metrics.first()?.latest().status;
         let failure = latest.failure.clone().filter(|(failed, _)| *failed <= status);
+        let status = failure.as_ref().map_or(status, |(failed, _)| *failed);
+
         Some(TrendSeries {
             workload: latest.report.workload.clone(),
             title: identity::title(&latest.report.workload, &latest.report.broker),
             variant: BTreeMap::new(),
-            status: failure.as_ref().map_or(status, |(failed, _)| *failed),
+            status,
             superseded: false,
+            informational: latest.is_other_system && status != TrendStatus::DataCheckFailed,
             failure: failure.map(|(_, evidence)| evidence),
             runs,
             metrics,
@@ -247,7 +252,12 @@ impl TrendDocument {
             all[index].superseded = all[index].is_superseded(&all);
         }
         all.sort_by_key(|series| {
-            (series.superseded, series.status, Reverse(series.latest_run().started_unix_ms))
+            (
+                series.informational,
+                series.superseded,
+                series.status,
+                Reverse(series.latest_run().started_unix_ms),
+            )
         });
 
         let mut warnings = history.warnings.clone();
@@ -260,7 +270,8 @@ impl TrendDocument {
         // An unreadable result matters only while it may be the latest.
         let newest_unix_ms = history.entries.last().map(|entry| entry.started_unix_ms);
         let unreadable = (history.unreadable_unix_ms > newest_unix_ms).then_some(TrendStatus::Undecided);
-        let status = all.first().map(|series| series.status).into_iter().chain(unreadable).min();
+        let worst = all.first().filter(|series| !series.informational);
+        let status = worst.map(|series| series.status).into_iter().chain(unreadable).min();
 
         Self {
             schema_version: 2,
