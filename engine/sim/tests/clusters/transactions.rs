@@ -208,3 +208,29 @@ fn a_transaction_verification_covers_only_its_own_producer() {
     let (shard, key) = replica(&cluster, 0, "orders");
     assert_eq!(shard.appender().open_transaction(key, unknown.id), None);
 }
+
+#[test]
+fn queued_markers_of_a_group_coordinator_share_a_commit() {
+    const OFFSETS: &str = "__consumer_offsets";
+    const PRODUCERS: i64 = 12;
+    const FLUSH: Duration = Duration::from_millis(200);
+
+    let cluster = Cluster::start(1);
+    cluster.ask(0, async |connection| {
+        let request = find_coordinator::Request { coordinator_keys: vec!["group"], ..Default::default() };
+        connection.call(4, &request).await.expect("a response");
+    });
+    cluster.universe.pass(SETTLED);
+    let leader = cluster.leader(OFFSETS).expect("a leader");
+    for machine in 0..BROKERS {
+        cluster.universe.machine(machine).faults(|faults| faults.flushes_late = FLUSH);
+    }
+
+    let mut connections: Vec<_> = (0..PRODUCERS).map(|_| cluster.connect(leader)).collect();
+    for (id, connection) in (1..).zip(&mut connections) {
+        connection.send(1, &markers(ProducerIdAndEpoch { id, epoch: 0 }, false, &[OFFSETS]));
+    }
+    cluster.universe.pass(5 * FLUSH);
+
+    assert_eq!(cluster.ends_on(leader, OFFSETS).expect("a replica").high_watermark.0, PRODUCERS);
+}

@@ -7,7 +7,7 @@ use base::record::{BatchHeader, EndMarker, Records, payload};
 use base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use storage::log::CorruptRange;
 use storage::log::producers::ProducerError;
-use storage::shard::{AppendError, Appended, FetchError, LogLoader, Marker, Ticket};
+use storage::shard::{AppendError, Appended, FetchError, LogLoader, Marker};
 
 use super::machine::{CoordinatorMachine, CoordinatorWriteError};
 use super::state::CoordinatorRuntime;
@@ -18,15 +18,6 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// How often a loading coordinator checks whether a corrupt range has been repaired.
 const REPAIR_POLL: Duration = Duration::from_millis(200);
-
-/// Why a coordinator's append was not confirmed.
-pub(crate) enum CoordinatorAppendFailure {
-    /// The append was rejected, or the leadership was lost before it was committed.
-    Refused(CoordinatorWriteError),
-    /// The shard went offline after accepting the records, so the outcome is unknown. The shard keeps retrying the
-    /// write, and the ticket shows when the records are durable.
-    InDoubt(Ticket),
-}
 
 fn describe_read_error(error: &FetchError) -> String {
     match error {
@@ -85,20 +76,21 @@ fn replay<M: CoordinatorMachine>(
 }
 
 impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
-    /// Appends a batch for the coordinator of leader epoch `epoch` and waits until it is committed. A transactional batch
-    /// carries a `verification` and is accepted only while its transaction is open.
+    /// Appends a batch for the coordinator of leader epoch `epoch`. A transactional batch carries a `verification` and is
+    /// accepted only while its transaction is open.
     ///
     /// # Errors
-    /// See [`CoordinatorAppendFailure`].
+    /// The batch was rejected.
     pub(super) async fn append(
         &self,
         (key, epoch): (PartitionKey, LeaderEpoch),
         batch: &[u8],
         verification: Option<Verification>,
-    ) -> Result<(), CoordinatorAppendFailure> {
+    ) -> Result<Appended, CoordinatorWriteError> {
         if batch.len() > metadata::config::BATCH_BYTES_MAX as usize {
-            return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
+            return Err(CoordinatorWriteError::TooLarge);
         }
+
         let purpose = internal_append_purpose(M::TOPIC);
         let attempt = || match verification {
             None => self.shard.appender().append_for(purpose, self.context.now(), key, batch),
@@ -106,69 +98,48 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
                 self.shard.appender().append_offsets(self.context.now(), key, batch, verification)
             }
         };
-        self.append_until_committed((key, epoch), attempt).await
+        self.append_with_retries((key, epoch), attempt).await
     }
 
-    /// Appends a transaction marker to a coordinator's partition and waits until it is committed.
+    /// Appends a transaction marker to a coordinator's partition.
     ///
     /// # Errors
-    /// See [`CoordinatorAppendFailure`].
+    /// The marker was rejected.
     pub(super) async fn end_transaction(
         &self,
         (key, epoch): (PartitionKey, LeaderEpoch),
         marker: Marker,
-    ) -> Result<(), CoordinatorAppendFailure> {
-        self.append_until_committed((key, epoch), || {
-            self.shard.appender().end_transaction(self.context.now(), key, marker)
-        })
-        .await
+    ) -> Result<Appended, CoordinatorWriteError> {
+        let attempt = || self.shard.appender().end_transaction(self.context.now(), key, marker);
+        self.append_with_retries((key, epoch), attempt).await
     }
 
-    async fn append_until_committed(
+    async fn append_with_retries(
         &self,
         (key, epoch): (PartitionKey, LeaderEpoch),
         attempt: impl Fn() -> Result<Appended, AppendError>,
-    ) -> Result<(), CoordinatorAppendFailure> {
+    ) -> Result<Appended, CoordinatorWriteError> {
         loop {
             // Check the epoch on every attempt, because a newer coordinator may have loaded the log while this append
             // waited for buffer space.
             if self.shard.table().leader_epoch(key) > Some(epoch) {
-                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
+                return Err(CoordinatorWriteError::NotCoordinator);
             }
+
             match attempt() {
-                Ok(appended) => {
-                    let ticket = appended.ticket;
-                    self.shard
-                        .until_durable(ticket)
-                        .await
-                        .map_err(|_| CoordinatorAppendFailure::InDoubt(ticket))?;
-                    // Wait for the ISR, so that the next coordinator has the records too.
-                    let is_committed = planted(Bug::CommitAlone)
-                        || self
-                            .shard
-                            .replica_log()
-                            .until_committed(key, appended.leader_epoch, appended.end)
-                            .await;
-                    return if is_committed {
-                        Ok(())
-                    } else {
-                        Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator))
-                    };
-                }
+                Ok(appended) => return Ok(appended),
                 Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
                 Err(AppendError::Producer(
                     ProducerError::InvalidEpoch { .. } | ProducerError::CoordinatorFenced { .. },
-                )) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::Fenced)),
+                )) => return Err(CoordinatorWriteError::Fenced),
                 Err(AppendError::Producer(ProducerError::Unverified { .. })) => {
-                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::StaleVerification));
+                    return Err(CoordinatorWriteError::StaleVerification);
                 }
                 Err(AppendError::Producer(ProducerError::TooManyOpen { .. })) => {
-                    return Err(CoordinatorAppendFailure::Refused(
-                        CoordinatorWriteError::TooManyTransactions,
-                    ));
+                    return Err(CoordinatorWriteError::TooManyTransactions);
                 }
                 Err(AppendError::LargerThanSegment { .. } | AppendError::Producer(_)) => {
-                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
+                    return Err(CoordinatorWriteError::TooLarge);
                 }
                 Err(
                     AppendError::Offline
@@ -177,9 +148,23 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
                     | AppendError::Moved
                     | AppendError::NotLeader
                     | AppendError::NonContiguous,
-                ) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator)),
+                ) => return Err(CoordinatorWriteError::NotCoordinator),
             }
         }
+    }
+
+    /// Waits until the ISR has a durable append, so that the next coordinator has the records too.
+    ///
+    /// # Errors
+    /// The leadership was lost first.
+    pub(super) async fn until_committed(
+        &self,
+        key: PartitionKey,
+        appended: &Appended,
+    ) -> Result<(), CoordinatorWriteError> {
+        let is_committed = planted(Bug::CommitAlone)
+            || self.shard.replica_log().until_committed(key, appended.leader_epoch, appended.end).await;
+        if is_committed { Ok(()) } else { Err(CoordinatorWriteError::NotCoordinator) }
     }
 
     /// Replays a partition from its start to its end.

@@ -10,10 +10,12 @@
 //! | `machine` | the interface of a coordinator's state machine |
 //! | `host` | one coordinator with its pending requests and writes |
 //! | `log` | appending and replaying a coordinator's records |
-//! | `run` | starting and stopping coordinators, their write loop and their timers |
+//! | `write` | combining queued writes into rounds of batches |
+//! | `run` | starting and stopping coordinators, and their timers |
 
 pub(crate) mod host;
 pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod run;
 pub(crate) mod state;
+mod write;

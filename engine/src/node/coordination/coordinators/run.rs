@@ -1,26 +1,21 @@
 //! Starts, runs and stops the coordinators of one core.
 //!
-//! A coordinator first replays its partition, and rejects requests as loading until the replay is done. Writes
-//! accumulate while the previous append is being committed, and are then appended as one batch. If the shard goes
-//! offline after an append, the outcome of that append is unknown. Pending requests then fail, and a new coordinator
-//! reloads the log once the outcome is certain. The state machine makes all decisions; this module supplies timers
-//! and I/O.
+//! A coordinator first replays its partition, and rejects requests as loading until the replay is done. It then
+//! [writes in rounds](super::write). If the shard goes offline after an append, the outcome of that append is unknown.
+//! Pending requests then fail, and a new coordinator reloads the log once the outcome is certain. The state machine
+//! makes all decisions; this module supplies timers and I/O.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::Now;
 use base::io::Runtime;
 use base::record::{BatchBuilder, Codec};
-use base::{AppendId, Now, Verification};
 use coordinator::budget::StateBudget;
-use coordinator::group::TxnContext;
 use metadata::Partition;
-use storage::shard::Marker;
 
 use super::host::{CoordinatorHost, CoordinatorNotReady};
-use super::log::CoordinatorAppendFailure;
-use super::machine;
-use super::machine::{CoordinatorMachine, CoordinatorWrite};
+use super::machine::CoordinatorMachine;
 use super::state::CoordinatorRuntime;
 use crate::node::context::limits::COORDINATOR_APPENDS_BYTES_MAX;
 
@@ -29,9 +24,6 @@ const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum interval between coordinator ticks, even if no deadline is due.
 const TICK: Duration = Duration::from_millis(100);
-
-/// The size up to which queued writes are combined into one batch.
-const BATCH_BYTES: usize = 256 << 10;
 
 /// The number of ID patterns that the warning about full memory names.
 const LOGGED_HOLDERS_MAX: usize = 3;
@@ -85,7 +77,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     }
 
     /// Replaces a coordinator whose state may differ from its log with a new one that replays the log.
-    fn reload_coordinator(self: &Rc<Self>, host: &Rc<CoordinatorHost<M>>) {
+    pub(super) fn reload_coordinator(self: &Rc<Self>, host: &Rc<CoordinatorHost<M>>) {
         let (hosts, index) = (&self.hosts, host.key.index);
         if hosts.borrow().get(&index).is_some_and(|now| Rc::ptr_eq(now, host)) {
             hosts.borrow_mut().remove(&index);
@@ -140,7 +132,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     }
 
     /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.
-    fn reschedule_timer(&self, host: &CoordinatorHost<M>) {
+    pub(super) fn reschedule_timer(&self, host: &CoordinatorHost<M>) {
         let next = host.coordinator.borrow().as_ref().and_then(M::next_deadline);
         if next.is_some_and(|next| next < self.next_wakeup.get()) {
             self.earlier_deadline.notify();
@@ -219,93 +211,12 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
             } {
                 (self.spawn_task)(&host, task);
             }
-            let Some(CombinedWrite { ids, payload }) =
-                combine_writes(&host, &mut builder, self.context.now())
-            else {
+
+            if host.appends.borrow().is_empty() {
                 wait.await;
-                continue;
-            };
-            let target = (host.key, host.epoch);
-            let written = match payload {
-                WritePayload::Batch(batch, verification) => self.append(target, &batch, verification).await,
-                WritePayload::Marker(marker) => self.end_transaction(target, marker).await,
-            };
-            let result = match written {
-                Ok(()) => Ok(()),
-                Err(CoordinatorAppendFailure::Refused(error)) => Err(error),
-                Err(CoordinatorAppendFailure::InDoubt(ticket)) => {
-                    host.stop();
-                    self.shard.journal().until_eventually_durable(ticket).await;
-                    if !self.context.is_stopping() {
-                        self.reload_coordinator(&host);
-                    }
-                    return;
-                }
-            };
-            host.step(|coordinator, out| {
-                for id in ids {
-                    coordinator.appended(self.context.now(), id, result, out);
-                }
-            });
-            self.reschedule_timer(&host);
-        }
-    }
-}
-
-struct CombinedWrite {
-    ids: Vec<AppendId>,
-    payload: WritePayload,
-}
-
-enum WritePayload {
-    /// A record batch. A transactional batch carries the verification that its transaction is open.
-    Batch(Vec<u8>, Option<Verification>),
-    Marker(Marker),
-}
-
-/// Combines queued writes into one batch. A transactional write or a marker is always appended alone.
-fn combine_writes<M: CoordinatorMachine>(
-    host: &CoordinatorHost<M>,
-    builder: &mut BatchBuilder,
-    now: Now,
-) -> Option<CombinedWrite> {
-    let mut appends = host.appends.borrow_mut();
-    let (mut ids, mut bytes) = (Vec::new(), 0);
-    while let Some((_, write)) = appends.front() {
-        let size = write.bytes();
-        let is_alone = !matches!(write, CoordinatorWrite::Records(_));
-        if !ids.is_empty() && (is_alone || bytes + size > BATCH_BYTES) {
-            break;
-        }
-        let (id, write) = appends.pop_front().expect("the queue is not empty");
-        bytes += size;
-        host.append_bytes.set(host.append_bytes.get() - size);
-        ids.push(id);
-        match write {
-            CoordinatorWrite::Records(records) => push(builder, &records, now),
-            CoordinatorWrite::InTransaction(TxnContext { producer, epoch, verification }, records) => {
-                push(builder, &records, now);
-                // The batch is never retried, so it needs no sequence number.
-                builder.set_producer(producer, epoch, -1);
-                builder.set_transactional(true);
-                let batch = builder.finish();
-                *builder = BatchBuilder::new(Codec::None);
-                return Some(CombinedWrite { ids, payload: WritePayload::Batch(batch, Some(verification)) });
-            }
-            CoordinatorWrite::Marker(marker) => {
-                return Some(CombinedWrite { ids, payload: WritePayload::Marker(marker) });
+            } else {
+                self.write_round(&host, &mut builder).await;
             }
         }
-    }
-    if ids.is_empty() {
-        None
-    } else {
-        Some(CombinedWrite { ids, payload: WritePayload::Batch(builder.finish(), None) })
-    }
-}
-
-fn push(builder: &mut BatchBuilder, records: &[machine::CoordinatorRecord], now: Now) {
-    for (key, value) in records {
-        builder.push(now.wall.0, Some(key), value.as_deref(), &[]);
     }
 }
