@@ -233,4 +233,13 @@ fn queued_markers_of_a_group_coordinator_share_a_commit() {
     cluster.universe.pass(5 * FLUSH);
 
     assert_eq!(cluster.ends_on(leader, OFFSETS).expect("a replica").high_watermark.0, PRODUCERS);
+    for mut connection in connections {
+        let body = cluster.universe.run_until(leader, async move {
+            connection
+                .receive(ApiKey::WriteTxnMarkers, 1, connection.correlation())
+                .await
+                .expect("a response")
+        });
+        assert_eq!(marker_errors(&body), [ErrorCode::None]);
+    }
 }

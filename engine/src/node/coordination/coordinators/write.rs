@@ -1,8 +1,8 @@
 //! Writes a coordinator's queued records and markers in rounds.
 //!
 //! Writes accumulate while the previous round is being committed. Plain records are combined into one batch.
-//! Transactional records and markers need a batch each, but all batches of a round share one flush and one round trip
-//! to the followers.
+//! Transactional records and markers need a batch each, but the batches of a round can share one flush and one round
+//! trip to the followers.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use super::host::CoordinatorHost;
 use super::machine::{CoordinatorMachine, CoordinatorRecord, CoordinatorWrite, CoordinatorWriteError};
 use super::state::CoordinatorRuntime;
 
-/// The size up to which queued writes are combined into one batch, and at which a round ends.
+/// The size up to which queued writes are combined into one batch, and after which a round takes no more batches.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The writes of one batch, and whether the log has accepted it.
