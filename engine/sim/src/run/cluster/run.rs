@@ -71,6 +71,8 @@ pub(super) struct Run<'a> {
     pub(super) brokers: Rc<Brokers>,
     pub(super) machines: Machines<'a>,
     pub(super) workload: Rc<Workload>,
+    /// When the run began. No fault is older.
+    began: Duration,
     /// The metadata images seen so far, keyed by the index of their last log entry. All brokers must have the same
     /// image at the same index.
     images: BTreeMap<u64, Image>,
@@ -102,6 +104,7 @@ impl<'a> Run<'a> {
             machines: Machines::new(plan, universe, brokers.clone()),
             workload: Rc::new(Workload::new(plan, brokers.clone(), &mut universe.random(Random::split))),
             brokers,
+            began: universe.now(),
             images: BTreeMap::new(),
             states: BTreeMap::new(),
             before_restart: None,
@@ -472,7 +475,7 @@ impl<'a> Run<'a> {
         let mut deadline = self.universe.now() + REST;
 
         // A probation takes as long as an intermittent sickness has lasted, which must end by the first deadline.
-        let sickness_max = deadline - self.plan.uptime;
+        let sickness_max = deadline - self.began;
         let probation_deadline = deadline + sickness_max;
 
         while let Err(reason) = check(self) {
