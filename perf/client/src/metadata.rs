@@ -11,6 +11,9 @@ use crate::{Client, ClientError, host_port};
 /// The leader ID of a partition without a leader.
 pub const NO_LEADER: i32 = -1;
 
+/// The leader epoch that Metadata versions before 7 imply. A broker does not check it.
+pub const NO_LEADER_EPOCH: i32 = -1;
+
 /// A topic name and a partition index.
 pub type NamedPartition = (String, i32);
 

@@ -203,19 +203,23 @@ pub struct TopicMetadata {
     pub id: Uuid,
     /// The node ID of each partition's leader, or [`NO_LEADER`]. Empty if there is an error.
     pub leaders: Vec<i32>,
+    /// The leader epoch of each partition.
+    pub leader_epochs: Vec<i32>,
 }
 
 impl TopicMetadata {
     fn failed(error: ErrorCode) -> TopicMetadata {
-        TopicMetadata { error, id: Uuid::nil(), leaders: Vec::new() }
+        TopicMetadata { error, id: Uuid::nil(), leaders: Vec::new(), leader_epochs: Vec::new() }
     }
 
     fn of(topic: &TopicInfo) -> TopicMetadata {
         if topic.error.is_err() {
             return TopicMetadata::failed(topic.error);
         }
+
         let leaders = topic.partitions.iter().map(|p| p.leader).collect();
-        TopicMetadata { error: ErrorCode::None, id: topic.id, leaders }
+        let leader_epochs = topic.partitions.iter().map(|p| p.epoch).collect();
+        TopicMetadata { error: ErrorCode::None, id: topic.id, leaders, leader_epochs }
     }
 
     /// Fails if the topic does not exist or has a permanent error.

@@ -18,6 +18,8 @@ use super::topics::TopicsView;
 pub(super) struct Leaders {
     nodes: Vec<(i32, String)>,
     of: Vec<Option<usize>>,
+    /// The leader epoch with which metadata named each partition's leader.
+    epochs: Vec<i32>,
     led: Vec<Vec<usize>>,
     /// The time at which each partition regained a leader: 0 if it never lost one, and `u64::MAX` while it has none.
     found_ns: Vec<u64>,
@@ -35,8 +37,14 @@ impl Leaders {
     /// If a partition has no leader, or a leader has no address.
     pub(super) fn new(view: &TopicsView) -> Result<Leaders, LoadError> {
         let partitions = view.leaders.len();
-        let (of, found_ns) = (vec![None; partitions], vec![u64::MAX; partitions]);
-        let mut leaders = Leaders { of, found_ns, offline: vec![false; partitions], ..Leaders::default() };
+        let mut leaders = Leaders {
+            of: vec![None; partitions],
+            epochs: view.leader_epochs.clone(),
+            found_ns: vec![u64::MAX; partitions],
+            offline: vec![false; partitions],
+            ..Leaders::default()
+        };
+
         leaders.learn(view, 0);
         if leaders.are_missing() {
             return Err(LoadError::Unexpected { what: "a leader without an address" });
@@ -67,7 +75,10 @@ impl Leaders {
             if self.suspects.contains(&node) {
                 self.unconfirmed.insert(node);
             } else {
-                (self.of[partition], self.found_ns[partition], found) = (named, now_ns, true);
+                self.of[partition] = named;
+                self.epochs[partition] = view.leader_epochs[partition];
+                self.found_ns[partition] = now_ns;
+                found = true;
             }
         }
         self.index_by_node();
@@ -122,6 +133,11 @@ impl Leaders {
         self.of[partition]
     }
 
+    /// Returns the epoch of the leader that [`Leaders::of`] names.
+    pub(super) fn epoch(&self, partition: usize) -> i32 {
+        self.epochs[partition]
+    }
+
     /// The node ID of each partition's leader.
     pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = Option<i32>> {
         self.of.iter().map(|leader| leader.map(|node| self.nodes[node].0))
@@ -159,9 +175,14 @@ impl Leaders {
     }
 
     /// Returns whether a partition's error calls for a metadata refresh and a retry. Even a single broker can respond
-    /// that it is not the leader, while it moves the partition to another core.
+    /// that it is not the leader, or has another leader epoch, while it moves the partition to another core.
     pub(super) fn may_have_moved(&self, code: ErrorCode) -> bool {
-        code == ErrorCode::NotLeaderOrFollower || self.are_several() && code.is_retriable()
+        match code {
+            ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch => {
+                true
+            }
+            _ => self.are_several() && code.is_retriable(),
+        }
     }
 
     /// Returns whether any partition has no leader.
@@ -197,6 +218,7 @@ mod tests {
         TopicsView {
             topics: Topics::new(vec![Default::default()], leaders.len()),
             leaders: leaders.to_vec(),
+            leader_epochs: vec![0; leaders.len()],
             nodes,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
 
 use client::connection_config::ConnectionConfig;
-use client::metadata::NO_LEADER;
+use client::metadata::{NO_LEADER, NO_LEADER_EPOCH};
 use client::setup::{
     LEADERS_TIMEOUT, TIMEOUT_MS, TopicMetadata, TopicSpec, await_topic, configs_by_topic, create_topics,
     delete_topics, describe_topics, grow_topic, leader_retry, topic_configs,
@@ -250,11 +250,18 @@ pub(super) fn current_topics(client: &mut Client, topics: &Topics) -> Result<Cur
 }
 
 fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, String>) -> TopicsView {
-    let leaders = described.into_iter().enumerate().flat_map(|(index, mut topic)| {
-        topic.leaders.resize(topics.partition_count(index), NO_LEADER);
-        topic.leaders
-    });
-    TopicsView { leaders: leaders.collect(), topics, nodes }
+    let mut leaders = Vec::new();
+    let mut leader_epochs = Vec::new();
+    for (index, topic) in described.into_iter().enumerate() {
+        let end = leaders.len() + topics.partition_count(index);
+
+        leaders.extend(topic.leaders);
+        leaders.resize(end, NO_LEADER);
+
+        leader_epochs.extend(topic.leader_epochs);
+        leader_epochs.resize(end, NO_LEADER_EPOCH);
+    }
+    TopicsView { topics, leaders, leader_epochs, nodes }
 }
 
 /// Returns the high watermark of each partition, indexed across all topics. Follows leader changes and waits for

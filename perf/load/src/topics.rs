@@ -148,6 +148,8 @@ pub struct TopicsView {
     pub topics: Topics,
     /// The node ID of each partition's leader, or -1 if it has none. Partitions are indexed across all topics.
     pub leaders: Vec<i32>,
+    /// The leader epoch of each partition.
+    pub leader_epochs: Vec<i32>,
     /// Each broker's `host:port`, by node ID.
     pub nodes: HashMap<i32, String>,
 }

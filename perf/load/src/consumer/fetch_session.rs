@@ -12,9 +12,16 @@ const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a full fetch that asks for no session, and closes the session that it names.
 pub(super) const FINAL_EPOCH: i32 = -1;
 
+/// The fields of a requested partition that can change. A session's request lists the partition only if they do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FetchPosition {
+    pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
+}
+
 #[derive(Debug)]
 struct CachedPartition {
-    fetch_offset: i64,
+    position: FetchPosition,
     high_watermark: Option<i64>,
     /// The number of the last request that wanted this partition.
     request: u64,
@@ -45,22 +52,21 @@ impl FetchSession {
         self.epoch != INITIAL_EPOCH
     }
 
-    /// Reduces the `wanted` partitions and fetch offsets to those that the next request must list, and returns the
-    /// partitions that it must remove from the session.
-    pub(super) fn prepare(&mut self, wanted: &mut Vec<(usize, i64)>) -> Vec<usize> {
+    /// Reduces the `wanted` partitions to those that the next request must list, and returns the partitions that it
+    /// must remove from the session.
+    pub(super) fn prepare(&mut self, wanted: &mut Vec<(usize, FetchPosition)>) -> Vec<usize> {
         if !self.is_incremental() {
             self.cached.clear();
         }
         self.requests += 1;
         let request = self.requests;
-        wanted.retain(|&(partition, fetch_offset)| match self.cached.get_mut(&partition) {
+        wanted.retain(|&(partition, position)| match self.cached.get_mut(&partition) {
             Some(cached) => {
                 cached.request = request;
-                std::mem::replace(&mut cached.fetch_offset, fetch_offset) != fetch_offset
+                std::mem::replace(&mut cached.position, position) != position
             }
             None => {
-                self.cached
-                    .insert(partition, CachedPartition { fetch_offset, high_watermark: None, request });
+                self.cached.insert(partition, CachedPartition { position, high_watermark: None, request });
                 true
             }
         });
@@ -96,7 +102,7 @@ impl FetchSession {
 
     /// Returns each partition's high watermark and fetch offset, even if the latest response omitted the partition.
     pub(super) fn offsets(&self) -> impl Iterator<Item = (i64, i64)> {
-        self.cached.values().filter_map(|cached| Some((cached.high_watermark?, cached.fetch_offset)))
+        self.cached.values().filter_map(|cached| Some((cached.high_watermark?, cached.position.offset)))
     }
 }
 
@@ -108,7 +114,8 @@ mod tests {
 
     /// Returns the session ID and epoch, the listed partitions and the forgotten partitions.
     fn request(session: &mut FetchSession, wanted: &[(usize, i64)]) -> ((i32, i32), Vec<usize>, Vec<usize>) {
-        let mut wanted = wanted.to_vec();
+        let at = |&(partition, offset): &(usize, i64)| (partition, FetchPosition { offset, leader_epoch: 0 });
+        let mut wanted = wanted.iter().map(at).collect();
         let forgotten = session.prepare(&mut wanted);
         (session.id_and_epoch(), wanted.iter().map(|entry| entry.0).collect(), forgotten)
     }
@@ -135,6 +142,14 @@ mod tests {
         session.epoch = i32::MAX;
         session.on_response(7);
         assert_eq!(session.id_and_epoch(), (7, 1));
+    }
+
+    #[test]
+    fn a_new_leader_epoch_is_listed_at_an_unchanged_offset() {
+        let position = |leader_epoch| FetchPosition { offset: 5, leader_epoch };
+        let mut wanted = vec![(0, position(0)), (1, position(1))];
+        established().prepare(&mut wanted);
+        assert_eq!(wanted, [(1, position(1))]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use wire::{
 };
 
 use super::assignment::Role;
-use super::fetch_session::{FINAL_EPOCH, FetchSession};
+use super::fetch_session::{FINAL_EPOCH, FetchPosition, FetchSession};
 use super::log_worker::LogWorker;
 use super::records::{Reading, RecordReader};
 use crate::LoadError;
@@ -130,9 +130,11 @@ impl Fetcher {
 
     fn encode_fetch(&mut self, limit: usize, positions: &Positions, run: &RunContext, out: &mut Writer) {
         let limits = self.limits;
-        let offset = |handle| positions.get(handle).expect("revoked partitions were removed").offset;
-        let mut listed: Vec<_> =
-            self.partitions.iter().take(limit).map(|handle| (handle.0, offset(*handle))).collect();
+        let wanted = |&handle: &PartitionHandle| {
+            let position = positions.get(handle).expect("revoked partitions were removed");
+            (handle.0, FetchPosition { offset: position.offset, leader_epoch: position.leader_epoch })
+        };
+        let mut listed: Vec<_> = self.partitions.iter().take(limit).map(wanted).collect();
         let (removed, (session_id, session_epoch)) = match &mut self.session {
             Some(session) => (session.prepare(&mut listed), session.id_and_epoch()),
             None => (Vec::new(), (0, FINAL_EPOCH)),
@@ -146,14 +148,15 @@ impl Fetcher {
                 partitions: List::of(partitions),
             })
             .collect();
-        let entry = |&(partition, fetch_offset): &(usize, i64)| fetch::Partition {
+        let entry = |&(partition, position): &(usize, FetchPosition)| fetch::Partition {
             partition: run.topics.locate(partition).1,
-            fetch_offset,
+            current_leader_epoch: position.leader_epoch,
+            fetch_offset: position.offset,
             partition_max_bytes: limits.partition_max_bytes as i32,
             ..fetch::Partition::default()
         };
         let entries: Vec<_> = listed.iter().map(entry).collect();
-        let topic_of = |entry: &(usize, i64)| run.topics.locate(entry.0).0;
+        let topic_of = |entry: &(usize, FetchPosition)| run.topics.locate(entry.0).0;
         let (mut topics, mut start) = (Vec::new(), 0);
         // Keep the partitions in their rotated order, even if that lists a topic twice. Java's consumer does the
         // same.

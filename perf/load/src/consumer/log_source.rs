@@ -142,8 +142,9 @@ impl RecordSource for LogSource {
             member.tick(&mut self.positions, run, tally, now_ns)?;
         }
         self.positions.route(|handle| {
-            let fetcher = run.leaders.of(handle.0).and_then(|node| self.fetchers.get_mut(&node));
-            fetcher.map(|fetcher| fetcher.add(handle)).is_some()
+            let node = run.leaders.of(handle.0)?;
+            self.fetchers.get_mut(&node)?.add(handle);
+            Some(run.leaders.epoch(handle.0))
         });
         Ok(())
     }

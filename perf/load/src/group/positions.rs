@@ -1,5 +1,6 @@
 //! The partitions that a consumer reads, whether assigned manually or by its group.
 
+use client::metadata::NO_LEADER_EPOCH;
 use rustc_hash::FxHashMap;
 
 use crate::check::SessionId;
@@ -10,6 +11,9 @@ pub(crate) struct Position {
     pub(crate) session: SessionId,
     /// The next offset to fetch.
     pub(crate) offset: i64,
+    /// The epoch of the leader that the partition is fetched from. A former leader that has become a follower rejects
+    /// it. Without an epoch, that follower would go on serving the consumer, from a high watermark that lags.
+    pub(crate) leader_epoch: i32,
     /// The offset at which a consumer that rereads old records starts over. `i64::MAX` for other consumers.
     pub(crate) until: i64,
     /// The number of this run's records that were read since the last successful commit. `committing` counts those
@@ -20,7 +24,7 @@ pub(crate) struct Position {
 
 impl Position {
     pub(crate) fn new(session: SessionId, offset: i64, until: i64) -> Position {
-        Position { session, offset, until, uncommitted: 0, committing: 0 }
+        Position { session, offset, leader_epoch: NO_LEADER_EPOCH, until, uncommitted: 0, committing: 0 }
     }
 }
 
@@ -72,9 +76,17 @@ impl Positions {
         self.unrouted.push(handle);
     }
 
-    /// Offers each partition that no connection fetches to `route`, which returns whether a connection took the
-    /// partition.
-    pub(crate) fn route(&mut self, mut route: impl FnMut(PartitionHandle) -> bool) {
-        self.unrouted.retain(|handle| !route(*handle));
+    /// Offers each partition that no connection fetches to `route`. If a connection takes the partition, `route`
+    /// returns the epoch of its leader.
+    pub(crate) fn route(&mut self, mut route: impl FnMut(PartitionHandle) -> Option<i32>) {
+        let mut unrouted = std::mem::take(&mut self.unrouted);
+        unrouted.retain(|&handle| {
+            let Some(position) = self.get_mut(handle) else { return false };
+            let Some(leader_epoch) = route(handle) else { return true };
+
+            position.leader_epoch = leader_epoch;
+            false
+        });
+        self.unrouted = unrouted;
     }
 }

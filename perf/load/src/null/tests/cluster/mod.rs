@@ -25,6 +25,7 @@ use crate::plan::{Acks, Mode, Pace, Plan};
 use crate::{Failover, Outcome, Phase, run};
 
 mod controller;
+mod handover;
 mod reconnection;
 mod rejection;
 mod silence;
@@ -84,6 +85,7 @@ struct Brokers {
     /// The brokers close the connection on the given number of requests of this API.
     drops: Option<(ApiKey, usize)>,
     quota: throttling::Quota,
+    handover: handover::Handover,
 }
 
 #[derive(Clone)]
@@ -96,8 +98,13 @@ impl Brokers {
         if first == VICTIM && self.rejection == Some(ErrorCode::LeaderNotAvailable) {
             return (None, None);
         }
-        let Some(killed) = self.killed.filter(|_| first == VICTIM) else { return (Some(first), Some(first)) };
+
         let next = Some((first + 1) % NODES);
+        if self.handover.leader_epoch(partition) > 0 {
+            return (next, next);
+        }
+
+        let Some(killed) = self.killed.filter(|_| first == VICTIM) else { return (Some(first), Some(first)) };
         match killed.elapsed() {
             since if since < NAMED => (Some(first), None),
             since if since < NOBODY => (None, None),
@@ -124,6 +131,7 @@ impl Brokers {
                         ErrorCode::LeaderNotAvailable
                     },
                     leader_id: leader.map_or(-1, |node| node as i32 + 1),
+                    leader_epoch: self.handover.leader_epoch(partition_index),
                     ..Default::default()
                 }
             });
@@ -246,16 +254,11 @@ impl Brokers {
                     );
                     return Some(out.head().to_vec());
                 }
-                let leads = |index: i32| self.leaders(index).1 == Some(node);
                 let request = fetch::Request::decode(version, &mut reader).expect("a request");
                 let topic = request.topics.iter().next().expect("a topic");
                 let of = |p: fetch::Partition| fetch::PartitionData {
                     partition_index: p.partition,
-                    error_code: if leads(p.partition) {
-                        ErrorCode::None
-                    } else {
-                        ErrorCode::NotLeaderOrFollower
-                    },
+                    error_code: self.check_fetch(node, &p),
                     ..Default::default()
                 };
                 let partitions: Vec<_> = topic.partitions.iter().map(of).collect();
@@ -326,6 +329,7 @@ impl Cluster {
             stalled: 0,
             drops: None,
             quota: Default::default(),
+            handover: Default::default(),
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
