@@ -158,7 +158,8 @@ pub struct LoadOptions {
     /// during the drain
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub catch_up_once: Option<bool>,
-    /// Number of distinct keys, which determine the partition; 0 sends no keys [default: 0]
+    /// Number of distinct keys, which determine the partition; 0 sends no keys [default: 0, or 10000 with a
+    /// timed fault]
     #[arg(long, value_name = "N")]
     pub keys: Option<u64>,
     /// Key distribution [default: uniform]

@@ -103,7 +103,7 @@ pub enum Command {
     Serve(serve::ServeArgs),
     /// Benchmark Ringlog or any Kafka-compatible broker, verify every record, and write a report
     Bench(Box<bench::BenchCommandLine>),
-    /// Compare saved benchmark runs, measure run-to-run noise, and regenerate reports
+    /// Compare saved benchmark runs, follow their trend, and regenerate reports
     Report(ReportArgs),
     /// Check cluster health, add and remove brokers, and rebalance replicas
     Cluster(broker::ClusterArgs),

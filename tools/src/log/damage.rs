@@ -37,7 +37,7 @@ pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut LinePrinter<W>) -> a
         (None, Some(path)) => read(path, out)?,
         (None, None) => anyhow::bail!("specify a data directory, or a running broker with --admin"),
     };
-    let lead = if damages == 0 { "No corruption recorded" } else { "DAMAGED" };
+    let lead = if damages == 0 { "No corruption recorded;" } else { "DAMAGED" };
     out.line("report", lead, &[("damages", damages.into())])?;
     Ok(damages)
 }

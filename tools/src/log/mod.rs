@@ -146,7 +146,7 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
             let mut out = LinePrinter::new(to, json);
             out.line(
                 "sealed",
-                "sealed: all journals were replayed into segments",
+                "sealed: all journals were replayed into segments;",
                 &[("cores", cores.into())],
             )?;
             out.finish()?;
