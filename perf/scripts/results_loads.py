@@ -22,7 +22,7 @@ class Preset:
     failover_warmup: int
 
 
-FULL = Preset(pairs=3, saturated=10, short=4, warmup=1, backlog="2GiB", recent="1GB", warm_steps_max=14, warm_step=15, failover_warmup=10)
+FULL = Preset(pairs=3, saturated=10, short=4, warmup=1, backlog="2GiB", recent="1GB", warm_steps_max=14, warm_step=15, failover_warmup=40)
 BRIEF = Preset(pairs=1, saturated=1, short=1, warmup=1, backlog="64MiB", recent="64MB", warm_steps_max=1, warm_step=1, failover_warmup=1)
 PRESETS = {"full": FULL, "brief": BRIEF}
 
@@ -95,7 +95,9 @@ def warm_up_row(preset: Preset) -> Row:
 
 def failover_flags(preset: Preset) -> list[str]:
     """The flags of `ringlog bench versus`. Each system keeps its default durability and timeouts."""
-    load = ["--workload=durable-16p", "--row=durable-16p-default", "--rate=1000", "--fault=kill@3s", "--duration=20s", "--warmup=3s"]
+    load = ["--workload=durable-16p", "--row=durable-16p-default", "--rate=1000", "--fault=kill@3s", "--duration=20s"]
+    # A run is invalid if it begins with the backlog of Kafka's first writes to a new topic.
+    load.append(f"--warmup={8 * preset.warmup}s")
     runs = [f"--pairs={preset.pairs}", f"--broker-warmup={preset.failover_warmup}s", "--broker-cores=0,1", "--load-free"]
 
     # Only among equal leaders does the kill spare the controller, whose failure takes longer.
