@@ -19,10 +19,11 @@ class Preset:
     # After running the measured loads, Kafka warms up in at most this many steps.
     warm_steps_max: int
     warm_step: int
-    failover_warmup: int
+    # Without this, each Kafka cluster of the failure test warms up until its throughput stops rising.
+    failover_warmup: int | None = None
 
 
-FULL = Preset(pairs=3, saturated=10, short=4, warmup=1, backlog="2GiB", recent="1GB", warm_steps_max=14, warm_step=15, failover_warmup=40)
+FULL = Preset(pairs=3, saturated=10, short=4, warmup=1, backlog="2GiB", recent="1GB", warm_steps_max=14, warm_step=15)
 BRIEF = Preset(pairs=1, saturated=1, short=1, warmup=1, backlog="64MiB", recent="64MB", warm_steps_max=1, warm_step=1, failover_warmup=1)
 PRESETS = {"full": FULL, "brief": BRIEF}
 
@@ -93,12 +94,15 @@ def warm_up_row(preset: Preset) -> Row:
     return _row("warm-up", "unflushed", ["--workload=durable-16p", *CONSUMERS, "--batch-size=4KiB"], preset.warm_step, 0)
 
 
-def failover_flags(preset: Preset) -> list[str]:
+def failover_flags(preset: Preset, pairs: int) -> list[str]:
     """The flags of `ringlog bench versus`. Each system keeps its default durability and timeouts."""
     load = ["--workload=durable-16p", "--row=durable-16p-default", "--rate=1000", "--fault=kill@3s", "--duration=20s"]
     # A run is invalid if it begins with the backlog of Kafka's first writes to a new topic.
     load.append(f"--warmup={8 * preset.warmup}s")
-    runs = [f"--pairs={preset.pairs}", f"--broker-warmup={preset.failover_warmup}s", "--broker-cores=0,1", "--load-free"]
+
+    runs = [f"--pairs={pairs}", "--broker-cores=0,1", "--load-free"]
+    if preset.failover_warmup:
+        runs.append(f"--broker-warmup={preset.failover_warmup}s")
 
     # Only among equal leaders does the kill spare the controller, whose failure takes longer.
     return [*load, *runs, "--", "--partitions=15"]

@@ -36,6 +36,19 @@ def is_valid_slot(slot: Report) -> bool:
     return bool(slot["verdict"] == "valid" or slot["conditions"]["only_disturbed"])
 
 
+def valid_failover_pairs(directory: Path) -> list[dict[str, Report]]:
+    """The runs of `ringlog bench versus` by side, for each pair that has two valid runs."""
+    path = directory / "versus.json"
+    if not path.exists():
+        return []
+
+    pairs: dict[int, dict[str, Report]] = {}
+    for row in json.loads(path.read_text(encoding="utf-8"))["rows"]:
+        for slot in filter(is_valid_slot, row["slots"]):
+            pairs.setdefault(slot["pair"], {})[OURS if slot["side"] == "ours" else THEIRS] = slot
+    return [pair for pair in pairs.values() if len(pair) == len(SIDES)]
+
+
 def is_generator_limited(report: Report) -> bool:
     if report["drain"]:
         return bool(report["drain"]["generator_busy_share"] >= DRAIN_BUSY_SHARE)
@@ -133,9 +146,7 @@ class Results:
         return document
 
     def pauses_ms(self, side: str) -> Runs:
-        slots = self.failover()["rows"][0]["slots"]
-        own = [slot for slot in slots if (slot["side"] == "ours") == (side == OURS)]
-        values = [slot["values"].get("pause") for slot in own if is_valid_slot(slot)]
+        values = [pair[side]["values"].get("pause") for pair in valid_failover_pairs(self.directory / FAILOVER)]
         return Runs(values if len(values) >= self.pairs and None not in values else [])
 
     def rates(self) -> LatencyRates:

@@ -124,7 +124,7 @@ def _headline(title: str, figure: Figure) -> str:
     if not advantages:
         return table_row(title, "no result", "–")
     if min(advantages) <= 1 <= max(advantages):
-        return table_row(title, "Neither", "–")
+        return table_row(title, "No clear difference", "–")
 
     median = statistics.median(advantages)
     factor = max(median, 1 / median)
@@ -143,7 +143,7 @@ def _headline_table(results: Results) -> Iterator[str]:
     for mode, durability in DURABILITY.items():
         yield _rate_headline(results, "16 KiB writes", f"16k-{mode}", f", {durability}")
     yield _rate_headline(results, "256 KiB writes", "256k-unflushed", f", {DURABILITY['unflushed']}")
-    yield _headline(f"End-to-end p99, {DURABILITY['flushed']}", _half_capacity(results, "flushed"))
+    yield _headline(f"End-to-end p99 at half of the slower broker's throughput, {DURABILITY['flushed']}", _half_capacity(results, "flushed"))
     yield _rate_headline(results, "draining a backlog", "drain-unflushed", f", {DURABILITY['unflushed']}", LIVE_TRAFFIC)
     yield _rate_headline(results, "rereads", "reread-flushed")
     yield _headline("Pause after a broker is killed", _pause(results))
