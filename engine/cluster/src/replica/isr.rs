@@ -25,6 +25,9 @@ pub enum Fitness {
     Full,
     /// One of its broker's shards is hung.
     Hung,
+    /// It is outside the ISR, and the controller would not add it, because its broker is fenced or its directory is
+    /// offline. A broker that has just stopped still looks caught up, and its join would hold back the high watermark.
+    Offline,
 }
 
 impl LeaderState {

@@ -263,6 +263,23 @@ fn a_follower_that_dies_while_joining_stops_blocking_the_high_watermark() {
 }
 
 #[test]
+fn a_follower_that_goes_offline_stops_joining_unless_it_may_be_in_the_isr() {
+    let offline = |node| if node == NodeId(3) { Fitness::Offline } else { Fitness::Fit };
+    let mut leader = joining();
+
+    leader.finish_proposal(false);
+    assert_eq!(leader.tick(at(100), |_| LAG_MAX, offline), Some(vec![LEADER, NodeId(2)]));
+    assert_eq!(leader.advance_high_watermark(), None);
+
+    leader.finish_proposal(true);
+    for ms in [150, 200] {
+        assert_eq!(leader.tick(at(ms), |_| LAG_MAX, offline), None);
+        assert!(!leader.waits_for(NodeId(3)));
+    }
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
+}
+
+#[test]
 fn the_high_watermark_waits_for_a_joining_follower_while_the_isr_proposal_is_in_doubt() {
     let mut leader = joining();
     leader.finish_proposal(false);

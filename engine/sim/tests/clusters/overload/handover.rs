@@ -275,17 +275,22 @@ fn shutdown_hands_over_although_the_controller_is_being_replaced() {
 
 #[test]
 fn shutdown_of_a_healthy_broker_pauses_producers_only_briefly() {
-    run(|cluster| {
-        cluster.create(HEAVY.topic, 12)?;
-        let load =
-            cluster.produce(LoadShape { acks: 1, connections: 12, pace: Pace::Open(2 * MIB), ..HEAVY });
-        cluster.pass(2 * SECOND)?;
+    for (acks, broker) in [(1, 1), (-1, 0), (-1, 1), (-1, 2)] {
+        run(|cluster| {
+            cluster.create(HEAVY.topic, 12)?;
+            let load =
+                cluster.produce(LoadShape { acks, connections: 12, pace: Pace::Open(2 * MIB), ..HEAVY });
+            cluster.pass(2 * SECOND)?;
 
-        load.restart_measurement();
-        cluster.shut_down(1);
-        cluster.check_nothing_is_lost(&load)?;
-        ensure(load.latency(100) < SECOND / 5, &format!("a request took {:?}", load.latency(100)))
-    });
+            load.restart_measurement();
+            cluster.shut_down(broker);
+            cluster.pass(2 * SECOND)?;
+            cluster.check_nothing_is_lost(&load)?;
+
+            let longest = load.latency(100);
+            ensure(longest < SECOND / 5, &format!("acks={acks}, broker {broker}: a request took {longest:?}"))
+        });
+    }
 }
 
 #[test]

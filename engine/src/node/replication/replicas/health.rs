@@ -22,6 +22,7 @@ type UnfitReplicas = SmallVec<[(NodeId, Fitness); 2]>;
 /// The replicas of one partition that get another treatment than the usual one.
 pub(super) struct FollowerStanding {
     unfit: UnfitReplicas,
+    offline: SmallVec<[NodeId; 2]>,
     /// The followers that have lagged for `lag_max`, but keep responding.
     responding: SmallVec<[NodeId; 2]>,
     lag_max: Duration,
@@ -30,6 +31,9 @@ pub(super) struct FollowerStanding {
 
 impl FollowerStanding {
     pub(super) fn fitness(&self, node: NodeId) -> Fitness {
+        if self.offline.contains(&node) {
+            return Fitness::Offline;
+        }
         self.unfit.iter().find(|(unfit, _)| *unfit == node).map_or(Fitness::Fit, |(_, fitness)| *fitness)
     }
 
@@ -143,10 +147,23 @@ impl<R: Runtime> ReplicaManager<R> {
         let responding_lag_max = if is_draining { Duration::MAX } else { responding_lag_max(lag_max) };
         FollowerStanding {
             unfit,
+            offline: self.offline_followers(key, leader),
             responding: responding.map(|(node, _)| node).collect(),
             lag_max,
             responding_lag_max,
         }
+    }
+
+    /// The followers outside the ISR that the controller would not add to it.
+    fn offline_followers(&self, key: PartitionKey, leader: &LeaderState) -> SmallVec<[NodeId; 2]> {
+        let is_offline = |node: &NodeId| {
+            let catalog = self.context.catalog();
+            let image = catalog.image();
+            image.partition(key).is_some_and(|state| !image.is_replica_online(*node, state))
+        };
+
+        let followers = leader.follower_ends().map(|(node, _)| node);
+        followers.filter(|node| !leader.is_in_sync(*node)).filter(is_offline).collect()
     }
 
     fn unfit_replicas(&self, key: PartitionKey, leader: &LeaderState, now: Instant) -> UnfitReplicas {
