@@ -292,7 +292,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
     if outcome.unanswered > 0 {
         validity.add(
             InvalidCause::FailedRequests,
-            format!("{} records received no response", outcome.unanswered),
+            format!("{} received no response", text::units::counted(outcome.unanswered, "record")),
         );
     }
     if let Some(failure) = &outcome.failure {

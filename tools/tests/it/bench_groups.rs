@@ -126,7 +126,8 @@ fn slow_restarting_groups_have_their_own_rows_and_lose_nothing() {
         [group.crashing]\ntopics = ['clicks']\nmembers = 1\nprotocol = 'consumer'\nrestart-every = '1s'
         commit-on-restart = false
         [group.fast]\ntopics = ['orders']
-        [group.jobs]\ntopics = ['clicks']\nprotocol = 'share'\nprocessing-time = '50ms'\nstart-delay = '1s'";
+        [group.jobs]\ntopics = ['clicks']\nprotocol = 'share'\nprocessing-time = '50ms'\nstart-delay = '1s'
+        [group.late]\ntopics = ['clicks']\nmembers = 1\nstart-delay = '1s'";
     let dir = directory();
     let (_broker, address) = start_broker();
     let workload = dir.path().join("groups.toml");
@@ -138,11 +139,14 @@ fn slow_restarting_groups_have_their_own_rows_and_lose_nothing() {
     command.arg("--workload").arg(&workload).arg("--out").arg(&out);
     let report = Bench(command.stdout(Stdio::null()).spawn().expect("the binary runs")).report(&out);
 
-    let [classic, crashing, fast, jobs] = &report.per_group[..] else { panic!("{:?}", report.per_group) };
+    let [classic, crashing, fast, jobs, late] = &report.per_group[..] else {
+        panic!("{:?}", report.per_group)
+    };
     assert!(report.check.found.clean() && report.check.found.unchecked == 0, "{:?}", report.check);
     assert!(report.per_group.iter().all(|group| group.lost == Some(0)));
     assert!(classic.restarts > 0 && classic.rebalance_s > 0.0 && classic.redelivered == 0, "{classic:?}");
     assert!(crashing.restarts > 0 && crashing.redelivered > 0, "{crashing:?}");
+    assert!(late.rebalance_s > 0.0, "{late:?}");
     assert!(fast.restarts == 0 && fast.in_totals && !jobs.in_totals);
     assert_eq!(report.end_to_end_us, fast.end_to_end_us);
     assert_eq!(report.per_topic[0].end_to_end_us, fast.end_to_end_us);

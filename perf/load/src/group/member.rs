@@ -476,7 +476,13 @@ impl Member {
         if let Some(started_ns) = self.started_ns.filter(|_| !self.has_joined) {
             self.has_joined = true;
             sample(&mut tally.group_stats.join, now_ns - started_ns);
+
+            // After a start delay, measured records wait for the first rebalance too.
+            if tally.recorder.measures(started_ns) {
+                self.paused_ns.get_or_insert(started_ns);
+            }
         }
+
         if let Some(paused_ns) = self.paused_ns.take()
             && (tally.recorder.measures(paused_ns) || tally.recorder.measures(now_ns))
         {

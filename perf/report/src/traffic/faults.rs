@@ -314,7 +314,7 @@ impl FaultCommand {
             (None, Some(_), _) => "no measurable effect".to_string(),
             (Some(_), _, None) => "did not recover".to_string(),
             (Some(_), Some(_), Some(seconds)) => format!("recovered in {seconds:.1} s"),
-            (Some(_), None, Some(seconds)) => format!("recovered in {seconds:.1} s, after a later command"),
+            (Some(_), None, Some(seconds)) => format!("recovered in {seconds:.1} s, after a later step"),
         };
         let disturbed = onset_s
             .zip(disturbed_s)
