@@ -101,7 +101,9 @@ impl LeaderState {
                 continue;
             };
 
-            let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
+            // A follower that has reconnected or restarted must first pass a probe.
+            let is_recent =
+                follower.is_matched && follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
             let is_barred = fitness(follower.node) > worst_needed;
             follower.joining_since = match follower.joining_since {
                 Some(_) if is_barred && !may_have_joined => None,

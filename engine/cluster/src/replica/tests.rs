@@ -280,6 +280,25 @@ fn a_follower_that_goes_offline_stops_joining_unless_it_may_be_in_the_isr() {
 }
 
 #[test]
+fn a_removed_follower_starts_to_join_only_if_it_is_online_and_connected() {
+    for (fitness, is_connected, joins) in
+        [(Fitness::Hung, true, true), (Fitness::Offline, true, false), (Fitness::Fit, false, false)]
+    {
+        let mut leader = new_leader();
+        [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+
+        // Below min.insync.replicas, even the least fit follower is needed.
+        leader.set_isr(&[LEADER], 2, at(10));
+        if !is_connected {
+            leader.reprobe((NodeId(3), CoreId(0)));
+        }
+
+        leader.tick(at(50), |_| LAG_MAX, |node| if node == LEADER { Fitness::Fit } else { fitness });
+        assert_eq!(leader.waits_for(NodeId(3)), joins, "{fitness:?}, connected: {is_connected}");
+    }
+}
+
+#[test]
 fn the_high_watermark_waits_for_a_joining_follower_while_the_isr_proposal_is_in_doubt() {
     let mut leader = joining();
     leader.finish_proposal(false);
