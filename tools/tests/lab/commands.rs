@@ -73,7 +73,8 @@ fn versus_finds_broker_definitions_without_a_checkout() {
 fn comparing_two_settings_interleaves_runs_and_gives_a_verdict() {
     let place = directory();
     let command = ["bench", "compare", "partitions=2", "partitions=3 rate=900", "--null", "--rate", "1000"];
-    let output = ringlog(&place, &[&command[..], &SHORT, &["--out", "out", "--html", "page.html"]].concat());
+    let options = ["--pairs", "5", "--out", "out", "--html", "page.html"];
+    let output = ringlog(&place, &[&command[..], &SHORT, &options].concat());
     let (said, noted) = (text(&output.stdout), text(&output.stderr));
     // Accept any verdict, because a busy machine can make either side look slower.
     assert!(matches!(output.status.code(), Some(0 | 6 | 10)), "{said}{noted}");
@@ -315,7 +316,8 @@ fn options_that_apply_to_no_broker_are_refused() {
     ];
     for (line, refused) in cases {
         // The missing workload ends an accepted command before it contacts a broker.
-        let line = format!("bench {line} --workload missing.toml");
+        let workload = if refused.is_empty() { "missing.toml" } else { "depth1" };
+        let line = format!("bench {line} --workload {workload}");
         let output = ringlog(&place, &line.split(' ').collect::<Vec<_>>());
         let said = text(&output.stderr);
 
