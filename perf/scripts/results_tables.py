@@ -146,7 +146,7 @@ def _headline_table(results: Results) -> Iterator[str]:
     yield _headline(f"End-to-end p99 at half of the slower broker's throughput, {DURABILITY['flushed']}", _half_capacity(results, "flushed"))
     yield _rate_headline(results, "draining a backlog", "drain-unflushed", f", {DURABILITY['unflushed']}", LIVE_TRAFFIC)
     yield _rate_headline(results, "rereads", "reread-flushed")
-    yield _headline("Pause after a broker is killed", _pause(results))
+    yield _headline("Pause after one of three brokers is killed, with default timeouts", _pause(results))
 
 
 def markdown(results: Results) -> str:
