@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 creates a draft release, which a maintainer publishes. A manual run only builds the files.
+# A tag such as v0.4.0 creates a draft release, which a maintainer publishes. A manual run only builds the files.
 name: Release
 
 on:
