@@ -77,9 +77,9 @@ def read_rows(preset: Preset) -> list[Row]:
     # The producer needs time to recover from the drain, or the run misses its rate.
     rows = [_row("drain", mode, drain, preset.short * 3 // 2, 2 * preset.warmup) for mode in MODES]
 
-    # Large records take the load generator less time to verify. Flushed records leave no writeback to disturb the reads.
+    # Large records take the load generator less time to verify.
     reread = ["--workload=fetch-hot", f"--preload={preset.recent}", "--record-size=16KiB"]
-    return [*rows, _row("reread", "flushed", reread, preset.short, preset.warmup)]
+    return rows + [_row("reread", mode, reread, preset.short, preset.warmup) for mode in MODES]
 
 
 def rehearsal_rows(preset: Preset) -> list[Row]:

@@ -105,8 +105,7 @@ def _mode_table(results: Results, mode: str) -> Iterator[str]:
 
     yield from _rate_lines(results, "Draining a backlog", f"drain-{mode}", LIVE_TRAFFIC)
     yield _line("Produce p99 during the drain, ms", _figure(results, f"drain-{mode}", latency_ms("drain", "produce_during_us", "p99")))
-    if mode == "flushed":
-        yield from _rate_lines(results, "Rereading recent records", "reread-flushed")
+    yield from _rate_lines(results, "Rereading recent records", f"reread-{mode}")
 
 
 def _curve_table(results: Results) -> Iterator[str]:
