@@ -32,9 +32,6 @@ const DISKS_MAX: usize = 3;
 /// The time within which a broker completes the retry of a failed disk operation. The retry starts after one second.
 const RETRIED_WITHIN: Duration = Duration::from_secs(2);
 
-/// The flushes that a retry waits for in sequence. A slow disk adds its delay to each.
-const RETRY_FLUSHES: u32 = 2;
-
 /// The pause before a broker that could not start is started again, as a service manager would do.
 const RESTART_MS: u64 = 1_000;
 
@@ -65,8 +62,6 @@ struct Machine {
     lacks_log_dir: Rc<Cell<bool>>,
     /// The time at which the machine's disk last stopped being full.
     full_until: Option<Duration>,
-    /// The longest delay of flushes since the broker last stopped.
-    flush_delay: Duration,
     /// The numbers of the machine's disks, starting with the metadata disk.
     disks: Vec<usize>,
     /// The highest disk number used so far.
@@ -101,7 +96,7 @@ impl<'a> Machines<'a> {
         self.machines[broker].disks.iter().map(|disk| self.universe.machine(broker).log_dir(*disk)).collect()
     }
 
-    fn draw_disk(&self, broker: usize) -> World {
+    pub(super) fn draw_disk(&self, broker: usize) -> World {
         let mut disks = self.disks(broker);
         let index = if disks.len() > 1 { self.universe.random(|r| r.index(disks.len())) } else { 0 };
         disks.swap_remove(index)
@@ -280,7 +275,6 @@ impl<'a> Machines<'a> {
     pub(super) fn stop_exactly(&mut self, broker: usize, how: Shutdown) {
         // End the disk errors, because the single-machine simulations already test starting on a failing disk.
         self.end_disk_errors(broker);
-        let flush_delay = std::mem::take(&mut self.machines[broker].flush_delay);
         self.machines[broker].has_exited.set(false);
         self.machines[broker].lacks_log_dir.set(false);
         (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
@@ -291,17 +285,16 @@ impl<'a> Machines<'a> {
                 drop(node);
                 return self.universe.crash(broker);
             }
-            (Shutdown::Clean, Some(node)) => self.shut_down(broker, node, flush_delay),
+            (Shutdown::Clean, Some(node)) => self.shut_down(broker, node),
             (_, node) => drop(node.inspect(SimNode::hang_up)),
         }
         self.universe.kill(broker);
     }
 
     /// Shuts a broker down cleanly. The shutdown may fail only if the disk recently returned an error or was full.
-    fn shut_down(&mut self, broker: usize, node: SimNode, flush_delay: Duration) {
-        let retried_within = RETRIED_WITHIN + flush_delay * RETRY_FLUSHES;
+    fn shut_down(&mut self, broker: usize, node: SimNode) {
         let had_error = self.disks(broker).iter().any(|disk| {
-            disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < retried_within)
+            disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < RETRIED_WITHIN)
         });
         let machine = &mut self.machines[broker];
         let was_full = machine.is_filled
@@ -331,17 +324,6 @@ impl<'a> Machines<'a> {
         let (machine, limits) = (&mut self.machines[broker], io_limits_of(self.plan).overridden(cap));
         machine.disk_cap = cap;
         machine.schedulers.iter().for_each(|(disk, scheduler)| limits.change_cap(disk, scheduler));
-    }
-
-    /// Makes one of a broker's disks fail some operations, or delay its flushes.
-    pub(super) fn ail(&mut self, broker: usize, eio_ppm: u32, flush_delay: Duration) {
-        self.draw_disk(broker).faults(|faults| {
-            faults.eio_ppm = eio_ppm;
-            faults.flushes_late = flush_delay;
-        });
-
-        let machine = &mut self.machines[broker];
-        machine.flush_delay = machine.flush_delay.max(flush_delay);
     }
 
     pub(super) fn delay_writes(&self, broker: usize, delay: Duration) {

@@ -333,9 +333,9 @@ impl<'a> Run<'a> {
             // Ignore disk errors on a stopped broker, because the single-machine simulations already test starting on
             // a failing disk.
             Act::Ail { broker, .. } if !self.brokers.serves(broker) => {}
-            Act::Ail { broker, eio_ppm, late_ms } => {
-                self.machines.ail(broker, eio_ppm, Duration::from_millis(late_ms))
-            }
+            Act::Ail { broker, eio_ppm, late_ms } => self.machines.draw_disk(broker).faults(|faults| {
+                (faults.eio_ppm, faults.flushes_late) = (eio_ppm, Duration::from_millis(late_ms));
+            }),
             Act::Fill { broker, free_bytes } => self.machines.fill(broker, free_bytes),
             Act::StrandReplica { broker, fills } => self.strand_replica(broker, fills)?,
             Act::Jump { broker, ms } => self.universe.machine(broker).jump(ms),
