@@ -245,7 +245,7 @@ impl Faults {
     }
 }
 
-fn is_journal(name: &str) -> bool {
+pub(crate) fn is_journal(name: &str) -> bool {
     name.contains("/journal-")
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::Instant;
 use base::io::{BLOCK, DirEntry, FileName, Open};
@@ -67,6 +68,8 @@ pub struct Counters {
     pub faults: u64,
     /// When the most recent failed operation started.
     pub last_fault: Option<Instant>,
+    /// The file and the added delay of each slow journal flush from that operation on, in order.
+    pub slow_journal_flushes: Vec<(FileName, Duration)>,
     /// Segment files opened.
     pub segments_opened: u64,
     /// Segment files that are currently open.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::io::{DiskFault, DiskOp, DiskResult, FileName};
 
 use super::{DEADLINE, EIO, ENOSPC, SimDisk};
-use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, StepSide, delay_us};
+use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, StepSide, delay_us, is_journal};
 
 impl SimDisk {
     /// Counts an operation and decides whether it succeeds, fails or stalls.
@@ -27,7 +27,11 @@ impl SimDisk {
         };
         if fate != IoOutcome::Works {
             let now = self.world().now().mono;
-            self.storage(|s| (s.counters.faults, s.counters.last_fault) = (s.counters.faults + 1, Some(now)));
+            self.storage(|s| {
+                s.counters.faults += 1;
+                s.counters.last_fault = Some(now);
+                s.counters.slow_journal_flushes.clear();
+            });
         }
         fate
     }
@@ -84,7 +88,14 @@ impl SimDisk {
         file: &FileName,
         latency: impl Future<Output = ()>,
     ) -> DiskResult<()> {
-        match self.begin(op) {
+        let outcome = self.begin(op);
+
+        let late = self.world().volume.faults.borrow().late(op);
+        if op == DiskOp::Flush && !late.is_zero() && is_journal(file.as_str()) {
+            self.storage(|s| s.counters.slow_journal_flushes.push((file.clone(), late)));
+        }
+
+        match outcome {
             IoOutcome::Works => {
                 latency.await;
                 let refusal = self.world().volume.faults.borrow().refused.get(file).copied();

@@ -21,6 +21,7 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::memory_limits;
 use super::plan::{Plan, Shutdown};
+use super::retry_time::{RETRIED_WITHIN, may_be_retrying};
 use super::small_disks::{SmallDisks, uncounted_bytes};
 use crate::node::{SimNode, setup, with_log_dirs};
 use crate::run::backlog::has_left_backlog;
@@ -28,9 +29,6 @@ use crate::run::io_limits::IoLimitPlan;
 
 /// The maximum number of log directories per broker.
 const DISKS_MAX: usize = 3;
-
-/// The time within which a broker completes the retry of a failed disk operation. The retry starts after one second.
-const RETRIED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The pause before a broker that could not start is started again, as a service manager would do.
 const RESTART_MS: u64 = 1_000;
@@ -293,9 +291,9 @@ impl<'a> Machines<'a> {
 
     /// Shuts a broker down cleanly. The shutdown may fail only if the disk recently returned an error or was full.
     fn shut_down(&mut self, broker: usize, node: SimNode) {
-        let had_error = self.disks(broker).iter().any(|disk| {
-            disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < RETRIED_WITHIN)
-        });
+        let disks: Vec<_> =
+            self.disks(broker).iter().map(|disk| (disk.counters(), disk.now().mono)).collect();
+        let had_error = |file| disks.iter().any(|(counters, now)| may_be_retrying(file, counters, *now));
         let machine = &mut self.machines[broker];
         let was_full = machine.is_filled
             || machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
@@ -311,9 +309,9 @@ impl<'a> Machines<'a> {
         self.brokers.end_shutdown();
 
         self.brokers.story.borrow_mut().backlogs_left += backlogs_left as u64;
-        match result {
+        match &result {
             Ok(()) => machine.unclean = machine.missing_disk.is_some(),
-            Err(error) if had_error && error.fault == DiskFault::Io => {}
+            Err(error) if had_error(&error.file) && error.fault == DiskFault::Io => {}
             Err(error) if was_full && error.fault == DiskFault::NoSpace => {}
             Err(error) => self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0)),
         }

@@ -10,6 +10,7 @@
 //! | `closing` | scripted faults in a cluster at rest |
 //! | `small_disks` | the sizes of disks that stay small |
 //! | `machines` | broker starts, stops and faults |
+//! | `retry_time` | how long a disk error may make a clean shutdown fail |
 //! | `workload` | the partitions and their clients |
 //! | `brokers` | the running brokers and client connections to them |
 //! | `ledger` | the model of a partition's sent and acknowledged batches |
@@ -72,6 +73,7 @@ mod queue;
 mod read_back;
 mod reassigner;
 mod recovery;
+mod retry_time;
 mod run;
 mod shared_budgets;
 mod slow_links;
