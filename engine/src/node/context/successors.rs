@@ -37,6 +37,11 @@ impl Successors {
         partitions.get(&key).copied().filter(|successor| successor.epoch > epoch)
     }
 
+    /// The partitions that have a successor.
+    pub(in crate::node) fn keys(&self) -> Vec<PartitionKey> {
+        self.partitions.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+    }
+
     /// Replaces all entries, and returns the partitions that were added, changed or removed.
     pub(in crate::node) fn replace(&self, new: BTreeMap<PartitionKey, Successor>) -> Vec<PartitionKey> {
         let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);

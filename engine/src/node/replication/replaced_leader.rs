@@ -4,7 +4,7 @@
 //! brokers have taken over. It therefore fetches newer metadata into memory, and uses it only to give up partitions.
 //! Their replicas keep the old leader epoch, so they accept nothing from the new leaders yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -68,24 +68,27 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn release_replaced(self: Rc<Self>, keys: Vec<PartitionKey>) {
-        let mut has_stepped_down = false;
+        let mut replaced = BTreeSet::new();
         for key in keys {
             let was_leading = self.replicas.leads_followers(key);
             self.replicas.reapply_replica_role(key);
-            has_stepped_down |= was_leading && !self.replicas.leads_followers(key);
+            if was_leading && !self.replicas.leads_followers(key) {
+                replaced.insert(key);
+            }
         }
 
         self.reconcile_coordinators();
         self.share.reconcile();
-        if !has_stepped_down {
+        if replaced.is_empty() {
             return;
         }
 
-        // Requests with `acks=1` do not record their partitions, so all of them fail, and none is acknowledged for records
-        // that will be truncated. A request that was waiting for memory may have appended some batches already.
-        self.purgatory.fail_unreplicated_produces();
+        // No request with `acks=1` may be acknowledged for records that will be truncated. A request that was waiting for
+        // memory may have appended some batches already, even to a partition that was replaced earlier.
+        replaced.extend(self.node.successors.keys());
+        self.purgatory.fail_unreplicated_produces(&replaced);
         self.shard.wake_capacity_waiters();
         self.runtime.sleep(SAMPLE_INTERVAL).await;
-        self.purgatory.fail_unreplicated_produces();
+        self.purgatory.fail_unreplicated_produces(&replaced);
     }
 }

@@ -124,6 +124,28 @@ pub(super) fn election_that_cannot_drain_fails_and_releases_its_producers() {
     });
 }
 
+/// The disk is slow enough that the leader steps down before its metadata is durable, but is not marked as slow.
+#[test]
+fn election_fails_no_acks_1_request_to_another_partition() {
+    run(|cluster| {
+        let controller = cluster.controller().ok_or("there is no active controller")?;
+        let [leader, successor] = [1, 2].map(|step| (controller + step) % BROKERS);
+        cluster.create_on(HEAVY.topic, vec![vec![leader, successor, controller]])?;
+        cluster.create_on(LIGHT.topic, vec![vec![leader, successor, controller]; 2])?;
+        cluster.assign(controller, HEAVY.topic, [successor, leader, controller].map(node).into())?;
+
+        let bystander = cluster.produce(LoadShape { acks: 1, pace: Pace::Closed(5), ..LIGHT });
+        cluster.universe().machine(leader).faults(|faults| faults.writes_late = SECOND * 6 / 10);
+        cluster.pass(SECOND)?;
+
+        cluster.elect(controller, HEAVY.topic)?;
+        cluster.wait_for(HEAVY.topic, 5 * SECOND, &|state| state.leader == Some(node(successor)))?;
+        cluster.pass(2 * SECOND)?;
+
+        ensure(!bystander.has_errors(), "a request to a partition that kept its leader failed")
+    });
+}
+
 /// Without a bound, the followers would need three minutes.
 #[test]
 pub(super) fn backlog_is_bounded_so_that_a_shutdown_hands_over_in_time() {

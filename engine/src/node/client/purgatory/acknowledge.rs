@@ -1,9 +1,11 @@
 //! Acknowledges produce requests after each journal commit or high watermark change.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{Instant, Offset, PartitionKey};
+use smallvec::SmallVec;
 use storage::journal::Lane;
 use storage::shard::{AppendError, FRAMES_KEPT, FrameTimes, Ticket};
 
@@ -32,7 +34,9 @@ impl<R: Runtime> Purgatory<R> {
         appended_at: Instant,
         completion: ProduceCompletion<R>,
     ) -> bool {
-        let waiting = UnackedProduce { ticket: appends.ticket(), appended_at, completion };
+        let mut waiting =
+            UnackedProduce { ticket: appends.ticket(), appended_at, partitions: SmallVec::new(), completion };
+
         let ready = match appends.acks() {
             Acks::All { deadline: until } => {
                 let now = |key| self.shard.replica_log().commit_position(key);
@@ -44,10 +48,12 @@ impl<R: Runtime> Purgatory<R> {
                 delayed
             }
             Acks::None | Acks::Leader => {
+                waiting.partitions.extend(appends.appended().iter().map(|appended| appended.key));
                 let ready = self.queue.borrow_mut().push(waiting.ticket, waiting, self.shard.durable());
                 ready.map(|waiting| (waiting, AckErrors::new()))
             }
         };
+
         match ready.map(|(waiting, errors)| (waiting.completion, errors)) {
             None => {}
             // Only queue the response. The caller writes it to the socket together with the connection's other
@@ -94,10 +100,15 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Fails the requests that wait only for the local journal.
-    pub(in crate::node) fn fail_unreplicated_produces(&self) {
-        let waiting = std::iter::from_fn(|| self.queue.borrow_mut().pop(Ticket::MAX));
-        waiting.for_each(|waiting| self.fail_produce_offline(waiting.completion));
+    /// Fails the requests that wait only for the local journal and have appended to one of `partitions`.
+    pub(in crate::node) fn fail_unreplicated_produces(&self, partitions: &BTreeSet<PartitionKey>) {
+        let is_affected =
+            |waiting: &UnackedProduce<R>| waiting.partitions.iter().any(|key| partitions.contains(key));
+        let failed = self.queue.borrow_mut().remove_matching(is_affected);
+
+        for waiting in failed {
+            self.fail_produce_offline(waiting.completion);
+        }
     }
 
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.
@@ -121,7 +132,7 @@ impl<R: Runtime> Purgatory<R> {
             }
             let next = next.map(|waiting| (waiting, AckErrors::new()));
             let next = next.or_else(|| self.watchers.borrow_mut().next_completed());
-            let Some((UnackedProduce { ticket, appended_at, mut completion }, errors)) = next else {
+            let Some((UnackedProduce { ticket, appended_at, mut completion, .. }, errors)) = next else {
                 self.record_frame_latency(None);
                 return false;
             };

@@ -91,7 +91,6 @@ pub(crate) struct AppendedPartition {
 pub(crate) struct ProduceAppends {
     acks: Acks,
     ticket: Option<Ticket>,
-    /// The batches whose replication the request waits for. Empty unless the request uses `acks=all`.
     appended: SmallVec<[AppendedPartition; 2]>,
 }
 
@@ -111,10 +110,9 @@ impl ProduceAppends {
         sequence: Option<BatchSequence>,
     ) {
         self.ticket = Some(self.ticket().max(appended.ticket));
-        if self.acks.awaits_followers() {
-            let Appended { end, leader_epoch: epoch, .. } = *appended;
-            self.appended.push(AppendedPartition { key, end, epoch, position: position as u32, sequence });
-        }
+
+        let Appended { end, leader_epoch: epoch, .. } = *appended;
+        self.appended.push(AppendedPartition { key, end, epoch, position: position as u32, sequence });
     }
 
     /// Whether no batch was appended.
@@ -174,6 +172,8 @@ pub(crate) struct UnackedProduce<R: Runtime> {
     pub(super) ticket: Ticket,
     /// When the batches were appended.
     pub(super) appended_at: Instant,
+    /// The partitions that the request appended to. Empty with `acks=all`, because the watch lists have them.
+    pub(super) partitions: SmallVec<[PartitionKey; 2]>,
     pub(super) completion: ProduceCompletion<R>,
 }
 

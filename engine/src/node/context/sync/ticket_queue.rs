@@ -50,6 +50,21 @@ impl<T> TicketQueue<T> {
         }
         None
     }
+
+    /// Removes and returns the items that match, whatever their tickets. The other items keep their order.
+    pub(crate) fn remove_matching(&mut self, matches: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut removed = Vec::new();
+        for lane in Lane::ALL {
+            for (ticket, item) in std::mem::take(&mut self.0[lane]) {
+                if matches(&item) {
+                    removed.push(item);
+                } else {
+                    self.0[lane].push_back((ticket, item));
+                }
+            }
+        }
+        removed
+    }
 }
 
 #[cfg(test)]

@@ -144,6 +144,12 @@ impl Load {
         self.has_lost_records.get()
     }
 
+    /// Whether a request has failed, or a broker has closed a connection.
+    #[must_use]
+    pub fn has_errors(&self) -> bool {
+        !self.errors.borrow().is_empty()
+    }
+
     /// The highest offset that was acknowledged in a partition.
     #[must_use]
     pub fn last_acknowledged_offset(&self, partition: i32) -> Option<i64> {
