@@ -3,13 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::record::{BatchBuilder, Codec};
 use base::{CoreId, NodeId, PartitionKey, Site, decide};
 use engine::node::Core;
 use metadata::Image;
+use sim::node::Connection;
 use sim_machine::runtime::SimRuntime;
-use wire::ErrorCode;
+use wire::{ErrorCode, List, Records, find_coordinator, produce};
 
-use crate::cluster::{BROKERS, Cluster, SETTLED, id};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 use crate::placement::move_to;
 use crate::txn_client::{create, replica};
 
@@ -170,6 +172,79 @@ fn a_move_that_waits_for_the_quorum_resumes_on_the_old_core() {
     delay_voters(Duration::ZERO);
     cluster.universe.pass(3 * SETTLED);
     assert_eq!((owner(&cluster, 0), owner(&cluster, 1), cluster.consume(TOPIC).len()), (to, to, 2));
+}
+
+/// Limits the leader's link, and sends records that take ten seconds to reach one follower. Returns the producers, each of
+/// which has sent one record.
+fn saturate_link(cluster: &Cluster, leader: usize) -> Vec<Connection> {
+    cluster.universe.net().limit_bandwidth(leader, 500_000);
+
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.push(1_700_000_000_000, None, Some(&vec![0; 50_000]), &[]);
+    let batch = builder.finish();
+    let partitions = [produce::PartitionData { index: 0, records: Records::copied(&batch) }];
+    let topics =
+        [produce::TopicData { name: TOPIC, partition_data: List::of(&partitions), ..Default::default() }];
+    let request = produce::Request {
+        acks: -1,
+        timeout_ms: 60_000,
+        topic_data: List::of(&topics),
+        ..Default::default()
+    };
+
+    let mut producers: Vec<_> = (0..100).map(|_| cluster.connect(leader)).collect();
+    for producer in &mut producers {
+        producer.send(9, &request);
+    }
+    producers
+}
+
+#[test]
+fn a_follower_postpones_the_move_of_an_internal_partition_while_its_leader_is_saturated() {
+    const OFFSETS: &str = "__consumer_offsets";
+    const IDLE: &str = "idle";
+
+    let settings = [("server.rebalance_cores", "false"), ("offsets.topic.num.partitions", "1")];
+    let cluster = Cluster::with_cores(1, BROKERS, vec![2; BROKERS], &settings);
+    cluster.ask(0, async |connection| {
+        let request = find_coordinator::Request { coordinator_keys: vec!["group"], ..Default::default() };
+        connection.call(4, &request).await.expect("a response");
+    });
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.in_sync(OFFSETS), BROKERS);
+
+    let leader = cluster.leader(OFFSETS).expect("a leader");
+    let follower = (leader + 1) % BROKERS;
+    let replicas = [leader, follower, (leader + 2) % BROKERS];
+    create(&cluster, TOPIC, &replicas, &[]);
+    create(&cluster, IDLE, &replicas, &[]);
+    let producers = saturate_link(&cluster, leader);
+    cluster.universe.pass(SETTLED);
+
+    let state = |name: &str| {
+        let key = replica(&cluster, follower, name).1;
+        image(&cluster, follower).partition(key).expect("the partition exists").clone()
+    };
+    let core = |name: &str| image(&cluster, follower).core_on(NodeId(id(follower)), &state(name));
+    let request_move = |name: &str| {
+        let to = CoreId(1 - core(name).0);
+        cores(&cluster, follower)[0].mover.move_partition(replica(&cluster, follower, name).1, to);
+        to
+    };
+    let old_epoch = state(OFFSETS).leader_epoch;
+    let offsets_target = request_move(OFFSETS);
+    let idle_target = request_move(IDLE);
+    cluster.universe.pass(2 * SETTLED);
+
+    let committed = cluster.ends_on(leader, TOPIC).expect("a replica").high_watermark.0;
+    assert!(committed < producers.len() as i64, "the link is no longer saturated");
+    assert_eq!(core(IDLE), idle_target, "the saturation prevents ordinary moves too");
+    assert_eq!(state(OFFSETS).leader_epoch, old_epoch, "the coordinator had to reload");
+
+    cluster.universe.net().heal();
+    cluster.universe.pass(3 * WHOLE);
+    assert_eq!(core(OFFSETS), offsets_target, "the move was not retried");
+    assert!(state(OFFSETS).leader_epoch > old_epoch);
 }
 
 #[test]

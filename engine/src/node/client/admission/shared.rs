@@ -42,6 +42,8 @@ pub(crate) struct SharedAdmission {
     pub(super) health: Mutex<FollowerHealth>,
     pacers: Mutex<BTreeMap<NodeId, Arc<Pacer>>>,
     overloaded_until: AtomicU64,
+    /// For each other leader, when its latest report of a saturated follower expires.
+    saturated_until: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl SharedAdmission {
@@ -52,6 +54,11 @@ impl SharedAdmission {
     /// Whether the broker has recently held a produce request back.
     pub(in crate::node) fn is_overloaded(&self, now: Instant) -> bool {
         now.0 < self.overloaded_until.load(Relaxed)
+    }
+
+    /// Whether another broker has recently reported that its replication requests queue.
+    pub(in crate::node) fn has_saturated_follower(&self, leader: NodeId, now: Instant) -> bool {
+        lock(&self.saturated_until).get(&leader).is_some_and(|until| now < *until)
     }
 
     pub(super) fn window(&self, path: &PathKey) -> SharedWindow {
@@ -68,6 +75,7 @@ impl SharedAdmission {
 
     pub(in crate::node) fn record_rate(&self, node: NodeId, leader: NodeId, report: RateReport) {
         lock(&self.health).record_rate(node, leader, report);
+        lock(&self.saturated_until).insert(leader, report.until);
     }
 
     /// What the samples of all cores show about each follower broker.

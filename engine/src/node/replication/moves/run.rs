@@ -215,9 +215,19 @@ impl<R: Runtime> PartitionMover<R> {
     }
 
     /// Even an abandoned move makes a coordinator reload its partition, which takes seconds on a saturated disk.
+    /// A follower's move does so too, because it raises the leader epoch. The reload then waits for the leader's
+    /// replication requests, even if this broker holds no producer back.
     fn would_stall_coordinator(&self, key: PartitionKey) -> bool {
-        self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal)
-            && self.context.node.admission.is_overloaded(self.context.monotonic())
+        let catalog = self.context.catalog();
+        if !catalog.topic_by_id(key.topic).is_some_and(|entry| entry.internal) {
+            return false;
+        }
+
+        let admission = &self.context.node.admission;
+        let now = self.context.monotonic();
+        let leader = catalog.image().partition(key).and_then(|state| state.leader);
+        admission.is_overloaded(now)
+            || leader.is_some_and(|leader| admission.has_saturated_follower(leader, now))
     }
 
     /// Rejects a move that cannot succeed, before it blocks any appends.
