@@ -1,5 +1,7 @@
 //! Elections and quorum recoveries neither destroy the last copy of a record nor undo a deletion.
 
+use std::time::Duration;
+
 use base::record::{BatchHeader, Records, crc_matches, payload};
 use base::{NodeId, Offset, Site, decide};
 use cluster::controller::accept_loss_record;
@@ -9,6 +11,7 @@ use sim_machine::World;
 use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, delete_records};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::core_balance::{start_move, without_rebalancing};
 use crate::metadata_faults::{image, recover};
 use crate::short_logs::lose_journal_tail;
 use crate::txn_client::{create, replica};
@@ -242,6 +245,42 @@ fn a_replaced_follower_is_set_aside_unless_it_has_copied_a_record_since_its_lead
         cluster.universe.pass(3 * WHOLE);
         assert_eq!((cluster.ends_on(1, TOPIC), set_aside(&cluster, 1)), (None, vec![]));
     }
+}
+
+#[test]
+fn a_check_that_a_new_leader_epoch_cancels_is_repeated_at_once() {
+    const SECOND: Duration = Duration::from_secs(1);
+    const SCAN_INTERVAL: Duration = Duration::from_secs(10);
+
+    let cluster = without_rebalancing(1, &[0, 1]);
+    accept_loss(&cluster);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+
+    // A scan counts the entries before it checks them.
+    let deadline = cluster.universe.now() + 2 * SCAN_INTERVAL;
+    while counted_entries(&cluster, 1) == 0 {
+        assert!(cluster.universe.now() < deadline, "no scan has found the removed replica");
+        cluster.universe.pass(Duration::from_millis(1));
+    }
+
+    // The scan reads the manifest, waits 10 ms for the leader's batch, and then reads the entry's segment. Delay only that
+    // read, so that the check asks the leader to verify its log after the move.
+    cluster.universe.pass(Duration::from_millis(8));
+    let removed = cluster.universe.machine(1);
+    removed.faults(|faults| faults.reads_late = 2 * SECOND);
+    cluster.universe.pass(SECOND / 2);
+    removed.faults(|faults| faults.reads_late = Duration::ZERO);
+
+    let key = replica(&cluster, 0, TOPIC).1;
+    let epoch = || cluster.image_on(1).partition(key).expect("the partition exists").leader_epoch;
+    let old_epoch = epoch();
+    start_move(&cluster, Duration::ZERO);
+    cluster.universe.pass(SECOND);
+    assert!(epoch() > old_epoch, "the move has not raised the leader epoch");
+    assert_eq!(set_aside(&cluster, 1), ["first"], "the check ended before the move");
+
+    cluster.universe.pass(SCAN_INTERVAL - 2 * SECOND);
+    assert!(set_aside(&cluster, 1).is_empty(), "the check has waited for the next periodic scan");
 }
 
 #[test]

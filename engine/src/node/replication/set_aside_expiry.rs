@@ -41,8 +41,9 @@ struct ExpiryProgress {
     busy_leaders: BTreeSet<NodeId>,
     /// Whether this scan has an unfinished read of the bucket. Starting no second one keeps the scan short.
     is_bucket_busy: bool,
-    /// Whether that read has advanced. The next scan then starts at once, because a full disk may be waiting for it.
-    is_bucket_read_advancing: bool,
+    /// Whether that read has advanced, or a new leader epoch has cancelled a check. The next scan then starts at once,
+    /// because a full disk may be waiting for it.
+    is_scan_due: bool,
 }
 
 impl<R: Runtime> Core<R> {
@@ -59,7 +60,7 @@ impl<R: Runtime> Core<R> {
                 Err(_) => {}
             }
 
-            if !std::mem::take(&mut progress.is_bucket_read_advancing) {
+            if !std::mem::take(&mut progress.is_scan_due) {
                 self.runtime.sleep(SCAN_INTERVAL).await;
             }
         }
@@ -100,6 +101,8 @@ impl<R: Runtime> Core<R> {
             if has_copy && self.shard.set_aside().has_segments(&directory).await? {
                 let Some(is_redundant) = self.is_redundant(&image, &directory, &manifest, progress).await
                 else {
+                    let epoch = |image: &Image| image.partition(manifest.key).map(|state| state.leader_epoch);
+                    progress.is_scan_due |= epoch(self.catalog().image()) != epoch(&image);
                     continue;
                 };
                 if !is_redundant {
@@ -194,7 +197,7 @@ impl<R: Runtime> Core<R> {
         let is_readable = self.is_upload_readable(key, next, manifest.end).await;
 
         progress.is_bucket_busy = is_readable.is_none();
-        progress.is_bucket_read_advancing = progress.is_bucket_busy && *next > from;
+        progress.is_scan_due |= progress.is_bucket_busy && *next > from;
         is_readable
     }
 
@@ -202,13 +205,15 @@ impl<R: Runtime> Core<R> {
     /// `None` if the check must continue at `next`. The leader does not wait for a removed replica at a corrupt range.
     /// It uploads a placeholder and deletes the segment, after which its own log is intact again.
     async fn is_upload_readable(&self, key: PartitionKey, next: &mut Offset, end: Offset) -> Option<bool> {
-        // Asking for one offset keeps a late response about the entry's last batch from being accepted.
-        if *next >= end || self.repair.sample_leader(key, *next..next.plus(1)).await.is_some() {
+        let is_uploaded = self.catalog().image().remote().log(key).is_some_and(|log| log.end() > *next);
+        if *next >= end || self.repair.leader_provides(key, *next, is_uploaded).await {
             return Some(true);
         }
+
         let Some(verified) = self.remote_reads.verify_uploaded(key, *next..end, UPLOAD_CHECK_TIME).await
         else {
-            return Some(false);
+            // The leader may have the records, and only have responded late.
+            return Some(self.repair.leader_provides(key, *next, false).await);
         };
         *next = verified;
         (verified >= end).then_some(true)

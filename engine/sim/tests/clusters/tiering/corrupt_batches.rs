@@ -240,6 +240,9 @@ fn a_removed_replica_expires_once_its_records_are_read_from_the_leader_or_the_bu
 #[test]
 fn a_removed_replica_is_verified_without_pauses_between_scans() {
     const SCAN_INTERVAL_S: usize = 10;
+    /// The time for which a broker repeats a request for a batch that the leader does not provide.
+    const LEADER_WAIT_S: usize = 3;
+
     let mut cluster = start_without_uploads(&[0, 2]);
     let records = produce(&cluster, TOPIC, 16 * RECORDS);
     stop(&mut cluster, 2);
@@ -263,10 +266,7 @@ fn a_removed_replica_is_verified_without_pauses_between_scans() {
     }
 
     assert!(read_by_second.len() > SCAN_INTERVAL_S, "one scan read all records");
-    assert!(
-        read_by_second.chunk_by(u64::eq).all(|pause| pause.len() < SCAN_INTERVAL_S),
-        "{read_by_second:?}"
-    );
+    assert!(read_by_second.chunk_by(u64::eq).all(|pause| pause.len() < LEADER_WAIT_S), "{read_by_second:?}");
 }
 
 fn is_set_aside(cluster: &Cluster, machine: usize, (_, text): &Record) -> bool {

@@ -36,6 +36,29 @@ impl<R: Runtime> ReplicaRepair<R> {
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Option<Vec<BatchHeader>> {
+        self.request_headers(key, offsets, ATTEMPTS).await
+    }
+
+    /// Returns whether the leader provides the batch at `offset`. A leader that lacks it is indistinguishable from a
+    /// slow one, so a caller that can do without the batch sets `is_optional` to ask only once.
+    pub(in crate::node) async fn leader_provides(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        offset: Offset,
+        is_optional: bool,
+    ) -> bool {
+        let attempts = if is_optional { 1 } else { ATTEMPTS };
+
+        // Asking for one offset keeps a late response about a later batch from being accepted.
+        self.request_headers(key, offset..offset.plus(1), attempts).await.is_some()
+    }
+
+    async fn request_headers(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        attempts: usize,
+    ) -> Option<Vec<BatchHeader>> {
         let _sampling = self.sampling.acquire(1).await;
         let image = self.context.catalog().image().clone();
         let state = image.partition(key)?;
@@ -51,7 +74,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let peer = (leader, image.core_on(leader, state));
         self.sample.set(None);
-        for poll in 0..ATTEMPTS * POLLS_PER_ATTEMPT {
+        for poll in 0..attempts * POLLS_PER_ATTEMPT {
             if poll.is_multiple_of(POLLS_PER_ATTEMPT) {
                 self.peers.connect_to_peer(peer);
                 let _ =
