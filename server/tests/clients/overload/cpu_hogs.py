@@ -1,8 +1,7 @@
 """Busy processes that compete with the brokers for a CPU.
 
 The hogs are meant to stretch a request to about ten seconds. The same number stretches it further on a slower machine,
-until responses take longer than the group's session or `replica.lag.time.max.ms`. Those timeouts then expire as they
-should, so a slower machine gets fewer hogs.
+until the fixed timeouts of the clients and the brokers expire. A slower machine therefore gets fewer hogs.
 """
 
 import contextlib
@@ -16,7 +15,8 @@ from limits import MIB
 
 COPY_BYTES = 8 * MIB
 COPIES = 300
-# A machine that copies this fast gets all hogs. One that takes 10 ms gets 24 of 64, and its requests take about 10 s.
+# A machine that copies this fast gets all hogs. The value is derived from one machine, where a copy takes 10 ms and 24 of
+# 64 hogs give requests of 10 s.
 FAST_COPY_SECONDS = 0.00375
 
 
