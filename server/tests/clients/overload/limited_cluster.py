@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import os
 import struct
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -15,7 +16,6 @@ import network
 import raw
 from confluent_kafka import ElectionType, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec, PartitionMetadata
-from cpu_hogs import cpu_hog, hogs_for_this_machine
 from limits import MIB, Limit
 
 NODES = range(1, brokers.COUNT + 1)
@@ -78,6 +78,15 @@ def link_cap(node: int, mbit_per_s: int) -> Iterator[None]:
         tc("qdisc del dev bridge root")
 
 
+@contextlib.contextmanager
+def cpu_hog(cpu: int) -> Iterator[None]:
+    with subprocess.Popen(["taskset", "--cpu-list", str(cpu), "sh", "-c", "while :; do :; done"]) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
 class LimitedCluster:
     def __init__(self, binary: str, directory: Path, limit: Limit, settings: list[str]) -> None:
         self.binary, self.directory, self.limit = binary, directory, limit
@@ -92,8 +101,6 @@ class LimitedCluster:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        hogs = hogs_for_this_machine(self.limit.cpu_hogs) if self.limit.cpu_hogs else 0
-
         with contextlib.ExitStack() as cleanup:
             for node, broker in self.brokers.items():
                 self._create_caps(node, cleanup)
@@ -103,7 +110,7 @@ class LimitedCluster:
             self._wait_until_in_sync()
             self.create_topic(LIGHT_TOPIC, LIGHT_PARTITIONS)
             self.create_topic(LOAD_TOPIC, self.limit.partitions)
-            for _ in range(hogs):
+            for _ in range(self.limit.cpu_hogs):
                 cleanup.enter_context(cpu_hog(min(os.sched_getaffinity(0))))
             yield
 

@@ -14,7 +14,7 @@ class Limit:
     partitions: int
     bench_flags: str
     shares_one_cpu: bool = False
-    # Other processes that compete for that CPU. A slow machine gets fewer; see `cpu_hogs.py`.
+    # Other processes that compete for that CPU.
     cpu_hogs: int = 0
     # Unsent batches put no load on the brokers, and would only lengthen the drain.
     buffer_mib: int = 1
